@@ -20,7 +20,6 @@ from chaosctl.faults.node_faults import Crash, Pause
 from chaosctl.recording.files.run_lookup import read_last_command
 from chaosctl.recording.files.verdict_document import Verdict
 from chaosctl.reports.details.limits import not_tried
-from chaosctl.reports.timeline.steps import step_rows
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.planning import load_plan
 from chaosctl.services import explore_stages
@@ -29,6 +28,7 @@ from chaosctl.services.experiment.timetable import PlannedStep, schedule
 from chaosctl.services.explore_stages import RUN_S, drawn_plan
 from chaosctl.support.errors import BadInput
 from tests.cli.json_schema import schema_errors
+from tests.reports.timeline.step_rows import step_rows
 from tests.services.experiment.service_files import OPERATIONS, PROGRAM
 
 

@@ -15,7 +15,7 @@ if its result is unexpected:
 A sweep gets one suite for all its seeds. Its case `verdict` has the whole report, and a threshold has its worst seed.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from xml.etree.ElementTree import Element, SubElement, indent, tostring
 
 from chaosctl.recording.files.origin import distinct_name
@@ -31,7 +31,6 @@ from chaosctl.reports.screen.layout import screen_text
 from chaosctl.reports.screen.of_run import screen_of
 from chaosctl.reports.searches.search_result import read_search_result
 from chaosctl.reports.searches.sweep_screen import threshold_line
-from chaosctl.support.errors import ExitCode
 from chaosctl.support.text import printable
 from chaosctl.support.units import NS_PER_S
 
@@ -75,33 +74,31 @@ def _suite_of(run: StoredRun) -> Element:
     if (result := read_search_result(run.folder)) is not None:
         suite.extend(result.test_cases())
         return suite
-    _add_verdict_case(suite, run)
+    screen = screen_of(run)
+    details = [*quoted_lines(run), *tables.about_lines(run)]
+    _add_verdict_case(suite, screen, screen.headline.result if run.recording.complete else None, details)
     evidence_lines = {explanation.name: list(explanation.lines()) for explanation in explain_checks(run)}
-    for check in tables.check_lines(run):
-        _add_case(suite, run, "checks", check, evidence_lines.get(check.name, []))
-    for threshold in tables.threshold_lines(run):
-        _add_case(suite, run, "thresholds", threshold, [])
+    for group, rows in (("checks", tables.check_lines(run)), ("thresholds", tables.threshold_lines(run))):
+        for row in rows:
+            is_expected = row.name in run.experiment.expect.violates or bool(run.verdict and run.verdict.as_expected)
+            _add_case(suite, group, row, evidence_lines.get(row.name, []), is_expected=is_expected)
     return suite
 
 
-def _add_verdict_case(suite: Element, run: StoredRun) -> None:
-    """Add the test case for the run as a whole, which has its screen."""
-    screen = screen_of(run)
+def _add_verdict_case(suite: Element, screen: Screen, result: Verdict | None, details: Sequence[str] = ()) -> None:
+    """Add the test case for a run or a sweep as a whole, which has its screen."""
     case = SubElement(suite, "testcase", classname=str(suite.get("name")), name="verdict")
-    result = screen.headline.result if run.recording.complete else None
     if result is Verdict.PASS:
         outcome = SubElement(case, "system-out")
     else:
         tag = "failure" if result is Verdict.FAIL else "error"
         outcome = SubElement(case, tag, message=f"{screen.headline.label}: {screen.answer}", type="verdict")
-    details = [*quoted_lines(run), *tables.about_lines(run)]
     outcome.text = "\n".join([screen_text(screen, is_whole=True), "", *details])
 
 
-def _add_case(suite: Element, run: StoredRun, group: str, row: ResultLine, lines: list[str]) -> None:
+def _add_case(suite: Element, group: str, row: ResultLine, lines: list[str], *, is_expected: bool) -> None:
     """Add the test case for a check or threshold, with `lines` of evidence."""
     case = SubElement(suite, "testcase", classname=f"{suite.get('name')}.{group}", name=row.name)
-    is_expected = row.name in run.experiment.expect.violates or bool(run.verdict and run.verdict.as_expected)
     if row.result == "unknown":
         SubElement(case, "skipped", message=f"unknown: {row.text}")
     elif row.result == "fail" and not is_expected:
@@ -112,23 +109,9 @@ def _add_case(suite: Element, run: StoredRun, group: str, row: ResultLine, lines
 
 
 def _suite_of_sweep(file: str, document: SweepDocument, screen: Screen) -> Element:
-    name = printable(file)
-    suite = Element("testsuite", name=name, time=f"{document['wall_s']:.3f}")
-    case = SubElement(suite, "testcase", classname=name, name="verdict")
-    if document["as_expected"]:
-        result = SubElement(case, "system-out")
-    else:
-        tag = "failure" if document["exit_code"] == ExitCode.REGRESSED else "error"
-        result = SubElement(case, tag, message=screen.answer, type="verdict")
-    result.text = screen_text(screen, is_whole=True)
-
+    suite = Element("testsuite", name=printable(file), time=f"{document['wall_s']:.3f}")
+    _add_verdict_case(suite, screen, screen.headline.result)
     for threshold in document["thresholds"]:
-        verdict, label, text = threshold_line(document, threshold)
-        case = SubElement(suite, "testcase", classname=f"{name}.thresholds", name=label)
-        if verdict == "unknown":
-            SubElement(case, "skipped", message=f"unknown: {text}")
-        elif verdict == "fail" and not document["as_expected"]:
-            SubElement(case, "failure", message=text, type="thresholds")
-        else:
-            SubElement(case, "system-out").text = text
+        result, name, text = threshold_line(document, threshold)
+        _add_case(suite, "thresholds", ResultLine(str(result), name, text), [], is_expected=document["as_expected"])
     return suite

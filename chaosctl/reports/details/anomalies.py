@@ -196,6 +196,13 @@ def causes_of_metric(recording: Recording, metric: str) -> list[BlamedFaults]:
     return [BlamedFaults(miss.candidates, miss) for miss in misses]
 
 
+def lost_write_times_ns(run: StoredRun) -> tuple[int, ...]:
+    """Return when each write that `lost-writes` counts was acknowledged, in order."""
+    measured = overall_value(run, "lost-writes")
+    writes = lost_writes(run.recording).writes if measured and measured.value else []
+    return tuple(sorted(write.time_ns for write in writes))
+
+
 def may_hide_loss(run: StoredRun) -> bool:
     """Return whether writes may be lost although `lost-writes` counts none.
 
@@ -243,7 +250,7 @@ def _counted_anomalies(run: StoredRun) -> dict[CountedAnomaly, Damage]:
     counted: dict[CountedAnomaly, Damage] = {}
     lost, stale = overall_value(run, "lost-writes"), overall_value(run, "stale-reads")
     if lost and lost.value:
-        times_ns = tuple(sorted(write.time_ns for write in lost_writes(run.recording).writes))
+        times_ns = lost_write_times_ns(run)
         counted["lost-writes"] = Damage(
             int(lost.value), f"acknowledged {_noun(run)}", "lost", is_lower_bound=lost.is_lower_bound, times_ns=times_ns
         )

@@ -53,6 +53,7 @@ from chaosctl.recording.events import events_of
 from chaosctl.recording.recording import Recording
 from chaosctl.reports.timeline.steps import ineffective_faults
 from chaosctl.reports.wording.fault_text import describe_damage
+from chaosctl.reports.wording.formatting import seconds_text
 from chaosctl.reports.wording.numbers import value_text
 from chaosctl.support.text import abbreviate, as_clause, printable
 from chaosctl.support.units import END_OF_TIME, NS_PER_MS, NS_PER_S, to_ns
@@ -170,7 +171,7 @@ def _has_failed_over(recording: Recording) -> bool:
 
 def _extended_faults(recording: Recording) -> Iterator[str]:
     for wait in events_of(recording, FailoverAwaited):
-        extended = f"chaosctl extended {wait.fault} to {wait.length_ns / NS_PER_S:.1f} s"
+        extended = f"chaosctl extended {wait.fault} to {seconds_text(wait.length_ns)}"
         if wait.has_served:
             yield f"{extended}, until requests through the other nodes succeeded."
         else:

@@ -81,16 +81,13 @@ class Quotes(NamedTuple):
     def in_order(self) -> list[Quote]:
         return sorted(self.ranked, key=lambda quote: (quote.line.time, quote.position))
 
-    def rows(self) -> list[str]:
-        """Return the quotes as plain text, in order of time."""
-        return [f"{quote.time}  {quote.node}  {quote.text}{quote.repeats}" for quote in self.in_order()]
-
 
 def quoted_lines(run: StoredRun) -> list[str]:
     """Return all quotes of a run below their headings, as plain text."""
     lines = []
     for quotes in quotes_of(run):
-        lines += [quotes.heading(), *(f"  {row}" for row in quotes.rows())]
+        lines.append(quotes.heading())
+        lines += [f"  {quote.time}  {quote.node}  {quote.text}{quote.repeats}" for quote in quotes.in_order()]
     return lines
 
 

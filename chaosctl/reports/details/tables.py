@@ -21,7 +21,7 @@ import msgspec
 from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.metrics import METRICS
 from chaosctl.analysis.metrics.demand import Result, demand_of
-from chaosctl.recording.files.measurements import MeasuredMetric, MeasuredValue, RunMetrics
+from chaosctl.recording.files.measurements import REGION_PREFIX, MeasuredMetric, MeasuredValue, RunMetrics
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.files.verdict_document import ThresholdResult
 from chaosctl.reports.screen.values import NOT_MEASURED, PHASE_HEADINGS, measured_text
@@ -30,7 +30,6 @@ from chaosctl.reports.wording.formatting import (
     OF_CLIENT_TIME,
     first_paragraph,
     join_nonempty,
-    region_label,
     slice_label,
     time_text,
 )
@@ -165,11 +164,6 @@ def _table_notes(run: StoredRun, shown_metrics: list[str], zeros: list[str]) -> 
         yield CLOSED_LOOP_NOTE
 
 
-def metrics_title(run: StoredRun) -> str:
-    """Return the title of the table. It warns if a busy machine disturbed the timing of the run."""
-    return "metrics (disturbed)" if run.verdict is not None and run.verdict.disturbance else "metrics"
-
-
 def _main_metrics(run: StoredRun) -> list[str]:
     """Return the metrics that a report shows by default: availability, those that the experiment names, then others."""
     metrics = run.metrics or RunMetrics()
@@ -217,7 +211,7 @@ def _metrics_in_registry_order(measured: RunMetrics) -> list[str]:
 
 def _row_name(metric: str, part: _Slice) -> str:
     """Return "operations, failed", "availability, minority side" or "downtime, fault crash"."""
-    words = [part.type, part.side, region_label(part.region)]
+    words = [part.type, part.side, part.region and REGION_PREFIX + part.region]
     if part.fault:
         words.append(f"fault {part.fault}")
     labels = [slice_label(word) for word in words if word]
@@ -227,17 +221,12 @@ def _row_name(metric: str, part: _Slice) -> str:
 # Looking up metrics. A run that did not finish has none, and a report must still be possible.
 
 
-def overall_value(
-    run: StoredRun, metric: str, phase: str = "all", side: str = "", region: str = ""
-) -> MeasuredValue | None:
-    """Return a metric's value over all nodes and operations, or None if it has no sample.
-
-    By default it covers the whole run and all clients. `side` and `region` select some of the clients.
-    """
+def overall_value(run: StoredRun, metric: str, phase: str = "all") -> MeasuredValue | None:
+    """Return a metric's value over all clients, nodes and operations, or None if it has no sample."""
     if not run.metrics:
         return None
     outcome = "ok" if metric == "operations" else ""  # Operations are counted by outcome, without a total.
-    measured = run.metrics.find(metric, phase=phase, side=side, region=region, type=outcome)
+    measured = run.metrics.find(metric, phase=phase, type=outcome)
     return None if measured is None or measured.value is None else measured
 
 

@@ -11,14 +11,14 @@ from chaosctl.analysis.facts.row_order import Row
 from chaosctl.analysis.facts.variables import change_in
 from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import RUNNER
-from chaosctl.recording.calls import Call, calls_of
+from chaosctl.recording.calls import Call
 from chaosctl.recording.recording import Recording, cached_per_recording
 from chaosctl.recording.records import NOT_SENT, EventRow, MessageRow, Operation
 from chaosctl.reports.sequence.excerpt.excerpt import Excerpt
 from chaosctl.reports.sequence.excerpt.logs import ExcerptLogs
-from chaosctl.reports.sequence.excerpt.scope import ExcerptScope
-from chaosctl.reports.sequence.notes import Notes
-from chaosctl.reports.sequence.steps import Arrow, Note, NoteKind, Step
+from chaosctl.reports.sequence.excerpt.scope import ExcerptScope, calls_by_row
+from chaosctl.reports.sequence.notes import Notes, event_kind
+from chaosctl.reports.sequence.steps import Arrow, Note, Step
 from chaosctl.reports.sequence.threads import (
     Delivered,
     Emitted,
@@ -56,7 +56,7 @@ class _Steps:
 
     def __init__(self, recording: Recording, entries: Sequence[Entry]) -> None:
         self._info = recording.info
-        self._calls = _calls_by_row(recording)
+        self._calls = calls_by_row(recording)
         self._clients = _clients(recording)
         # `Notes` works on an excerpt, so we give it one that spans all time.
         scope = ExcerptScope(-END_OF_TIME, END_OF_TIME, faults=[])
@@ -162,21 +162,17 @@ class _Steps:
 
     def _of_event(self, event: Emitted) -> Iterator[Note]:
         row, info = event.row, self._info
-        kinds: dict[str | None, NoteKind] = {info.leader_event: "leads", info.stepped_down_event: "steps-down"}
+        kind = event_kind(row, info)
+        has_words = row.event in info.vocabulary.event_captions or row.event in info.vocabulary.milestones
         if row.role == RUNNER:
             yield from self._notes.of_event(event)
-        elif (
-            row.event in kinds
-            or row.event in info.vocabulary.event_captions
-            or row.event in info.vocabulary.milestones
-            or change_in(row)
-        ):
+        elif kind != "event" or has_words or change_in(row):
             yield Note(
                 time_ns=row.time,
                 lifelines=(row.node,),
                 text=event_words(row, info),
-                kind=kinds.get(row.event, "event"),
-                operation=None if row.event in kinds else operation_of(event.thread),
+                kind=kind,
+                operation=operation_of(event.thread) if kind == "event" else None,
                 transaction=work_id(info, row.fields),
             )
 
@@ -204,11 +200,6 @@ def _with_fate(arrow: Arrow, message: TracedMessage) -> Arrow:
     if message.delivered_ns is None:  # The rows end first.
         return replace(arrow, remark="in flight")
     return replace(arrow, arrived_ns=message.delivered_ns)
-
-
-@cached_per_recording
-def _calls_by_row(recording: Recording) -> dict[int, Call]:
-    return {row.index: call for call in calls_of(recording) for row in call.rows}
 
 
 @cached_per_recording

@@ -5,7 +5,7 @@
 ✓ 4 other checks
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.recording.files.stored_run import StoredRun
@@ -72,16 +72,16 @@ def _line_of_checks(result: Verdict, names: list[str], word: str) -> Iterator[Ga
     if len(names) == 1:
         yield GateLine(result, names[0], word)
     elif names:
-        yield GateLine(result, f"{len(names)} {word}", _listed(names))
+        yield GateLine(result, f"{len(names)} {word}", listed(names))
 
 
-def _listed(names: list[str]) -> str:
+def listed(names: Sequence[str]) -> str:
     """Return as many names as fit beside the widest first column, and count the others."""
     text = ", ".join(names)
     for count in range(len(names) - 1, 0, -1):
         if len(text) > STRIP_CELLS:
             text = f"{', '.join(names[:count])} and {len(names) - count} more"
-    return text
+    return printable(text)
 
 
 def _passed_checks(run: StoredRun, verdict: VerdictDocument) -> Iterator[GateLine]:

@@ -151,7 +151,7 @@ def _strip_lines(strip: Strip, name_width: int, symbols: Symbols) -> Iterator[Te
                 is_between = kind == "requests" and bool(filled) and filled[0] < number < filled[-1]
                 line.append(symbols.idle if is_between else " ", "dim")
             elif kind == "requests":
-                line.append(symbols.level(cell), _style_of_share(cell))
+                line.append(symbols.level(cell), style_of_share(cell))
             else:
                 line.append(symbols.fault if kind == "fault" else "x", "red")
         line.rstrip()
@@ -167,7 +167,8 @@ def _axis(end_ns: int) -> str:
     return axis
 
 
-def _style_of_share(share: float) -> str:
+def style_of_share(share: float) -> str:
+    """Return the colour of an availability from 0 to 1."""
     if share >= 1:
         return "green"
     return "yellow" if share else "bold red"

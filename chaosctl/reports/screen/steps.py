@@ -148,8 +148,7 @@ def _timed_pieces(recording: Recording, check: CheckResult, diagram: Diagram) ->
     """
     calls = scope_of_failure(recording, check).evidence.calls
     call_by_row = {row.index: call for call in calls.values() for row in call.rows}
-    responses = [step for step in diagram.steps if isinstance(step, Arrow) and step.is_answer and step.is_evidence]
-    responded_ns = {response.operation: response.time_ns for response in responses}
+    responded_ns = _response_times_ns(diagram)
     pieces = []
     for piece in check.evidence:
         if piece.time_ns is None and check.cycle:  # What follows the first cycle is about other anomalies.
@@ -160,6 +159,12 @@ def _timed_pieces(recording: Recording, check: CheckResult, diagram: Diagram) ->
         elif piece.time_ns is not None and (call or check.cycle or not piece.operations):
             pieces.append((piece.time_ns, piece))
     return sorted(pieces, key=itemgetter(0))
+
+
+def _response_times_ns(diagram: Diagram) -> dict[int | None, int]:
+    """Return when the diagram draws the response to each operation of the evidence."""
+    arrows = [step for step in diagram.steps if isinstance(step, Arrow)]
+    return {arrow.operation: arrow.time_ns for arrow in arrows if arrow.is_answer and arrow.is_evidence}
 
 
 def _findings(check: CheckResult) -> list[_Moment]:

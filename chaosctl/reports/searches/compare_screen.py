@@ -213,23 +213,25 @@ def main_rows(document: CompareDocument, told: Sequence[Contrast] = ()) -> list[
     """Return the rows for a table, the most important first: the named metrics, those `told`, and what else differs."""
     named = document["named_metrics"]
     totals = {row["metric"]: row for row in document["metrics"] if row["phase"] == ALL and not row["slice"]}
-    if named:
-        others = [row for row in document["metrics"] if row["metric"] in named and is_shown_on_request(row)]
-        others.sort(key=lambda row: (not row["slice"], row["phase"] != ALL, row["phase"] != FAULTS))
-    else:
-        others = [
-            totals[name]
-            for name in (*TABLE_METRICS, *document["highlight"], "messages-per-operation")
-            if name in totals
-        ]
     rows = [totals[name] for name in named if name in totals]
     rows += [contrast.row for contrast in told]
-    rows += [row for row in others if _differs(row)]
+    if named:
+        rows += filter(_differs, _parts_of_named_metrics(document))
+    else:
+        usual = (*TABLE_METRICS, *document["highlight"], "messages-per-operation")
+        rows += filter(_differs, (totals[name] for name in usual if name in totals))
 
     distinct: dict[tuple[str, ...], ComparedMetric] = {}
     for row in rows:  # A phase gets no row if it only repeats another one.
         distinct.setdefault((row["metric"], *row["slice"], *_cells(row, document)), row)
     return list(distinct.values())
+
+
+def _parts_of_named_metrics(document: CompareDocument) -> list[ComparedMetric]:
+    """Return the slices first. Within those and the others, the whole run comes before the faults."""
+    named = [row for row in document["metrics"] if row["metric"] in document["named_metrics"]]
+    rows = filter(is_shown_on_request, named)
+    return sorted(rows, key=lambda row: (not row["slice"], row["phase"] != ALL, row["phase"] != FAULTS))
 
 
 def _cells(row: ComparedMetric, document: CompareDocument) -> list[str]:

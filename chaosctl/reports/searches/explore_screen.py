@@ -20,6 +20,7 @@ from chaosctl.experiment.values import toml_text
 from chaosctl.recording.files.search_documents import SweepDocument
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.reports.screen.blocks import GateLine, NextCommand, NoteLine, Screen
+from chaosctl.reports.screen.gate import listed
 from chaosctl.reports.screen.of_run import screen_of, subject_of
 from chaosctl.reports.searches import sweep_screen
 from chaosctl.reports.searches.search_screen import (
@@ -28,7 +29,6 @@ from chaosctl.reports.searches.search_screen import (
     headline_of_search,
     kept_run,
     labelled,
-    listed,
     report_command,
 )
 from chaosctl.reports.searches.shrink_screen import shrunk_commands, shrunk_notes

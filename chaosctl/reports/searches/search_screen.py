@@ -4,7 +4,7 @@ Each is a function of the search's document, and of its *folder*, which is RESUL
 runs that the document names, and not at their recorded paths, because results may have been moved.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from pathlib import Path
 
 from chaosctl.recording.files.run_lookup import runs_of
@@ -15,9 +15,6 @@ from chaosctl.reports.screen.blocks import GateLine, Headline, NextCommand
 from chaosctl.reports.wording.commands import DEFAULT_RESULTS
 from chaosctl.support.errors import ExitCode
 from chaosctl.support.text import plural, printable, shell_argument
-
-LIST_WIDTH = 50
-"""What a line of the gate has room for."""
 
 
 def headline_of_search(document: SweepDocument | VerifyDocument, passed: str, failed: str) -> Headline:
@@ -55,15 +52,6 @@ def experiment_command(label: str, document: SweepDocument, *words: object) -> N
 
 def counted(count: int, noun: str) -> str:
     return f"{count:,} {plural(count, noun)}"
-
-
-def listed(names: Sequence[str]) -> str:
-    """Return as many names as fit beside a label, and the number of the others."""
-    for count in range(len(names), 0, -1):
-        text = ", ".join(names[:count]) + (f" and {len(names) - count} more" if count < len(names) else "")
-        if len(text) <= LIST_WIDTH or count == 1:
-            return printable(text)
-    return ""
 
 
 def labelled(label: str, texts: Iterable[str]) -> list[GateLine]:

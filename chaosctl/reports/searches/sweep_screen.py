@@ -30,7 +30,7 @@ from chaosctl.recording.files.verdict_document import Verdict
 from chaosctl.reports.details.anomalies import main_anomaly
 from chaosctl.reports.screen.answer import data_clause, first_clause
 from chaosctl.reports.screen.blocks import GateLine, NextCommand, NoteLine, Screen, StepLine, ValueTable
-from chaosctl.reports.screen.gate import NO_THRESHOLDS
+from chaosctl.reports.screen.gate import NO_THRESHOLDS, listed
 from chaosctl.reports.screen.table import METRICS_BY_PHASE
 from chaosctl.reports.screen.values import NOT_MEASURED
 from chaosctl.reports.searches.search_screen import (
@@ -38,7 +38,6 @@ from chaosctl.reports.searches.search_screen import (
     experiment_command,
     headline_of_search,
     kept_run,
-    listed,
     report_command,
 )
 from chaosctl.reports.wording.numbers import at_least_text, bounds_text

@@ -23,6 +23,7 @@ from chaosctl.recording.files.search_documents import VerifyDocument, Violation
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.files.verdict_document import Verdict
 from chaosctl.reports.screen.blocks import GateLine, NextCommand, NoteLine, Screen, StepLine, ValueTable
+from chaosctl.reports.screen.gate import listed
 from chaosctl.reports.screen.of_run import screen_of
 from chaosctl.reports.searches.explore_screen import explore_screen, found_run
 from chaosctl.reports.searches.search_screen import (
@@ -30,7 +31,6 @@ from chaosctl.reports.searches.search_screen import (
     headline_of_search,
     kept_run,
     labelled,
-    listed,
     report_command,
 )
 from chaosctl.reports.searches.sweep_screen import error_steps, notes_on_runs

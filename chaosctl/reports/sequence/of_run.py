@@ -89,14 +89,7 @@ def trace_of(run: StoredRun) -> Diagram | None:
         return None
     names = [CLIENT, *info.nodes]
     steps = [step for _, step in _in_drawing_order(drawn, entries)]
-    return Diagram(
-        lifelines=[Lifeline(name, _roles_of(name, set(), info)) for name in names],
-        steps=trace.fitted(list(_on_lifelines(steps, names))),
-        caption=trace.CAPTION,
-        faults=Phases.of(recording).faults,
-        terms=terms_of(recording),
-        is_whole=True,
-    )
+    return _whole_diagram(recording, names, trace.fitted(list(_on_lifelines(steps, names))), trace.CAPTION)
 
 
 def _of_one_incident(run: StoredRun) -> list[CheckResult]:
@@ -127,8 +120,7 @@ def _first_failure(run: StoredRun) -> _Failure | None:
     if checks := failed_checks(run):
         name, check = next(iter(checks.items()))
         return _Failure(name, check)
-    thresholds = run.verdict.thresholds if run.verdict else []
-    missed = next((threshold for threshold in thresholds if threshold.result == "fail"), None)
+    missed = next((threshold for threshold in run.thresholds if threshold.result == "fail"), None)
     if missed is None or not missed.evidence:
         return None
     result = CheckResult(missed.result, missed.evidence[0].text, missed.evidence)
@@ -162,10 +154,14 @@ def _diagram_of_counterexample(run: StoredRun, failed: CheckResult | None) -> Di
     evidence = failed.evidence if failed else []
     steps = CounterexampleDiagram(recording, read_steps(run.folder, info.nodes), evidence).steps()
     names = [CLIENT, *info.nodes] if calls_of(recording) else info.nodes
+    return _whole_diagram(recording, names, list(_on_lifelines(steps, names)), CAPTION)
+
+
+def _whole_diagram(recording: Recording, names: Sequence[str], steps: Sequence[Step], caption: str) -> Diagram:
     return Diagram(
-        lifelines=[Lifeline(name, _roles_of(name, set(), info)) for name in names],
-        steps=list(_on_lifelines(steps, names)),
-        caption=CAPTION,
+        lifelines=[Lifeline(name, _roles_of(name, set(), recording.info)) for name in names],
+        steps=steps,
+        caption=caption,
         faults=Phases.of(recording).faults,
         terms=terms_of(recording),
         is_whole=True,

@@ -22,7 +22,6 @@ from chaosctl.reports.sequence.diagram import ROWS, Diagram, Lifeline
 from chaosctl.reports.sequence.steps import Arrow, Note, Step, StepRank
 from chaosctl.reports.wording.fault_text import describe_with_times
 from chaosctl.support.text import printable
-from chaosctl.support.units import END_OF_TIME
 
 MAX_LABEL_CHARS = 64
 
@@ -81,8 +80,7 @@ def _is_left_out(step: Hop | FaultPeriod) -> bool:
 
 
 def _fault_note(fault: FaultPeriod) -> Note:
-    text = describe_with_times(fault, all_nodes=(), run_end_ns=END_OF_TIME)
-    return Note(time_ns=fault.start_ns, text=text, kind="fault", rank=StepRank.ESSENTIAL)
+    return Note(time_ns=fault.start_ns, text=describe_with_times(fault), kind="fault", rank=StepRank.ESSENTIAL)
 
 
 def _foldable_link(step: Hop | FaultPeriod, *, folds_writes: bool) -> tuple[str, str] | None:

@@ -34,7 +34,7 @@ from chaosctl.reports.sequence.of_run import diagram_of, trace_of
 from chaosctl.reports.terminal import parts
 from chaosctl.reports.timeline.by_fault import fault_timeline_of
 from chaosctl.reports.timeline.facts import MAX_FACTS, fact_rows, facts_of
-from chaosctl.reports.wording.commands import run_argument
+from chaosctl.reports.wording.commands import run_argument, transcript_command
 from chaosctl.reports.wording.formatting import join_nonempty
 from chaosctl.reports.wording.symbols import Symbols, symbols_for
 from chaosctl.support.encodings import use_fallbacks
@@ -89,7 +89,7 @@ def _what_happened(run: StoredRun, width: int, *, show_all: bool) -> Section:
     section: Section = []
     fault_timeline = fault_timeline_of(run)
     if fault_timeline:
-        section.append(parts.steps_table(fault_timeline.table(run.recording), width))
+        section += parts.headed_table(fault_timeline.table(run.recording), "<<<<", width)
     if fault_timeline and not show_all:
         section += parts.fault_details(fault_timeline, width)
     elif facts := facts_of(run):
@@ -145,9 +145,8 @@ def _metrics(run: StoredRun, symbols: Symbols, width: int, *, show_all: bool) ->
     if not run.metrics:
         return []
     phases, rows, notes = tables.metric_table(run, show_all=show_all)
-    cells = [[symbols.spell(cell) for cell in row] for row in [(tables.metrics_title(run), *phases), *rows]]
-    lines = parts.table_rows(cells, "<" + ">" * len(phases), width, indent=0)
-    lines[0].stylize("bold")
+    cells = [[symbols.spell(cell) for cell in row] for row in [("metrics", *phases), *rows]]
+    lines = parts.headed_table(cells, "<" + ">" * len(phases), width, indent=0)
     return [*lines, *(parts.unwrapped_line(parts.wrap_text(note, width), "dim") for note in notes)]
 
 
@@ -168,7 +167,7 @@ def _logs(run: StoredRun) -> Section:
         style = "" if row.node else "bold"
         section.append(parts.unwrapped_line(f"{row.time:>10}  {node:<{node_width}}  {row.text}", style))
     if left_out:
-        command = f"chaosctl report --transcript {run_argument(run)}"
+        command = transcript_command(run)
         section.append(parts.unwrapped_line(f"{left_out} more {plural(left_out, 'line')}: {command}", "dim"))
     return section
 

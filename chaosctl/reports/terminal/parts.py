@@ -14,13 +14,12 @@ from rich.text import Text
 
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.reports.details.incidents import comparison_table
-from chaosctl.reports.sequence.diagram import Diagram, DiagramRow
+from chaosctl.reports.sequence.diagram import Diagram
 from chaosctl.reports.sequence.text import diagram_lines, narrow_legend, narrow_lines
 from chaosctl.reports.sequence.trace import step_sentence
 from chaosctl.reports.timeline.by_fault import FaultTimeline
 from chaosctl.reports.timeline.facts import LEFT_OUT
-from chaosctl.reports.timeline.steps import StepRow
-from chaosctl.reports.wording.formatting import glue_units, join_nonempty, time_text
+from chaosctl.reports.wording.formatting import glue_units, time_text
 from chaosctl.reports.wording.symbols import Symbols
 from chaosctl.support.text import align_left, align_right, printable, text_width, wrap_words
 
@@ -55,32 +54,21 @@ def trace_block(trace: Diagram, symbols: Symbols, width: int) -> RenderableType:
     for name, roles in trace.lifelines:
         nodes_by_roles[roles].append(name)
     casts = [f"{', '.join(nodes)}: {', '.join(roles)}" for roles, nodes in nodes_by_roles.items() if roles]
-    steps = _narrow_block(trace, [(row, step_sentence(row.step)) for row in trace.rows()], "", symbols, width)
     heading = [paragraph_of(printable("; ".join(casts)), width)] if casts else []
-    return Group(*heading, steps, paragraph_of(trace.caption, width))
+    return Group(*heading, *_trace_lines(trace, symbols, width), paragraph_of(trace.caption, width))
 
 
-def _narrow_block(
-    diagram: Diagram, lines: Sequence[tuple[DiagramRow, str]], count: str, symbols: Symbols, width: int
-) -> RenderableType:
-    rows = [row for row, _ in lines]
-    heading, drawings = narrow_lines(diagram, rows, symbols)
+def _trace_lines(trace: Diagram, symbols: Symbols, width: int) -> Iterator[Text]:
+    rows = trace.rows()
+    heading, drawings = narrow_lines(trace, rows, symbols)
     time_width = max(len(time_text(row.step.time_ns)) for row in rows)
     text_room = max(MIN_QUOTE_WIDTH, width - (INDENT + len(heading) + time_width + COLUMN_SPACING))
-    remark = join_nonempty(", ", count, *narrow_legend(rows, symbols))
-    texts = [Text.assemble((f"  {heading.rstrip()}", "bold"), (remark and f" ({remark})", "dim"))]
-    for (row, text), (drawing, lifelines) in zip(lines, drawings, strict=True):
-        first, *others = wrap_text(text, text_room).split("\n")
-        texts.append(unwrapped_line(f"  {drawing}{time_text(row.step.time_ns):>{time_width}}  {first}"))
-        texts += [unwrapped_line(f"  {lifelines}{'':{time_width}}  {other}") for other in others]
-    return Group(*texts)
-
-
-def steps_table(steps: Sequence[StepRow], width: int) -> RenderableType:
-    """Lay out the faults of a run that applied them one at a time. The first row has the headings."""
-    headings, *rows = table_rows(steps, "<<<<", width)
-    headings.stylize("bold")
-    return Group(headings, *rows)
+    legend = ", ".join(narrow_legend(rows, symbols))
+    yield Text.assemble((f"  {heading.rstrip()}", "bold"), (f" ({legend})" if legend else "", "dim"))
+    for row, (drawing, lifelines) in zip(rows, drawings, strict=True):
+        first, *others = wrap_text(step_sentence(row.step), text_room).split("\n")
+        yield unwrapped_line(f"  {drawing}{time_text(row.step.time_ns):>{time_width}}  {first}")
+        yield from (unwrapped_line(f"  {lifelines}{'':{time_width}}  {other}") for other in others)
 
 
 def fault_details(fault_timeline: FaultTimeline, width: int) -> Iterator[RenderableType]:
@@ -98,22 +86,15 @@ def comparison_block(run: StoredRun, symbols: Symbols, width: int) -> list[Rende
     headings, *rows = table
     indented_rows = [[" " * INDENT + name, *cells] for name, *cells in rows]
     alignments = "<" + ">" * (len(headings) - 2) + "<"
-    lines = table_rows([headings, *indented_rows], alignments, width, indent=0, spacing=COLUMN_SPACING + 1)
-    lines[0].stylize("bold")
-    return list(lines)
-
-
-def availability_style(sign: str, symbols: Symbols) -> str:
-    styles = {symbols.levels[-1]: "green", symbols.outage: "bold red", symbols.idle: "dim"}
-    return styles.get(sign, "yellow")
+    return [*headed_table([headings, *indented_rows], alignments, width, indent=0)]
 
 
 # Layout.
 
 
-def paragraph_of(text: str, width: int, sign: str = " ") -> RenderableType:
-    """Wrap and indent a paragraph, with a `sign` in the margin. `width` includes the indent."""
-    return Text(f"{sign} " + wrap_text(text, width - INDENT).replace("\n", "\n  "), overflow="ignore")
+def paragraph_of(text: str, width: int) -> RenderableType:
+    """Wrap and indent a paragraph. `width` includes the indent."""
+    return Text("  " + wrap_text(text, width - INDENT).replace("\n", "\n  "), overflow="ignore")
 
 
 def unwrapped_line(text: str, style: str = "") -> Text:
@@ -121,10 +102,10 @@ def unwrapped_line(text: str, style: str = "") -> Text:
     return Text(text, style=style, no_wrap=True, overflow="ignore")
 
 
-def wrap_text(text: str, width: int, subsequent_indent: str = "") -> str:
+def wrap_text(text: str, width: int) -> str:
     """Wrap text without separating a number from its unit, as in "103 ms", or breaking a trigger to copy."""
     text = re.sub(r"when = \{.*?\}", lambda trigger: trigger[0].replace(" ", "\N{NO-BREAK SPACE}"), text)
-    lines = wrap_words(glue_units(text), max(10, width), indent=subsequent_indent)
+    lines = wrap_words(glue_units(text), max(10, width))
     return "\n".join(lines).replace("\N{NO-BREAK SPACE}", " ")
 
 
@@ -132,20 +113,25 @@ def title(text: str, width: int = MAX_TEXT_WIDTH) -> Text:
     return unwrapped_line(wrap_text(text, width), "bold")
 
 
-def table_rows(
-    rows: Sequence[Sequence[str]], alignments: str, width: int, *, indent: int = INDENT, spacing: int = COLUMN_SPACING
-) -> list[Text]:
+def headed_table(rows: Sequence[Sequence[str]], alignments: str, width: int, *, indent: int = INDENT) -> list[Text]:
+    """Return the `table_rows` of a table whose first row has the headings."""
+    lines = table_rows(rows, alignments, width, indent=indent)
+    lines[0].stylize("bold")
+    return lines
+
+
+def table_rows(rows: Sequence[Sequence[str]], alignments: str, width: int, *, indent: int = INDENT) -> list[Text]:
     """Lay out a table without borders. `alignments` has "<" or ">" for each column, and cells wrap to fit `width`.
 
     We do not use Rich's tables, because they break or cut a word that is wider than its column.
     """
-    widths = _column_widths(rows, room=width - indent - spacing * (len(alignments) - 1))
+    widths = _column_widths(rows, room=width - indent - COLUMN_SPACING * (len(alignments) - 1))
     texts = []
     for row in rows:
         cells = [wrap_words(glue_units(cell), column_width) for cell, column_width in zip(row, widths, strict=True)]
         lines = []
         for pieces in zip_longest(*cells, fillvalue=""):
-            line = (" " * spacing).join(map(_aligned, pieces, alignments, widths))
+            line = (" " * COLUMN_SPACING).join(map(_aligned, pieces, alignments, widths))
             lines.append(" " * indent + line.replace("\N{NO-BREAK SPACE}", " ").rstrip())
         texts.append(unwrapped_line("\n".join(lines)))
     return texts

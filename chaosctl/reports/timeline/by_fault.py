@@ -1,6 +1,6 @@
 """The timeline of a service, with one entry for each step of its plan, or for each fault if they are timed.
 
-    5  isolate-n1   9.1 s   a partition isolates n1   101 ok, 14 failed   recovered within 0.3 s
+    5  isolate-n1   9.10 s   a partition isolates n1   101 ok, 14 failed   recovered within 0.30 s
 
 A *step* is a group of faults after which the run waits for a recovery. A *timed* fault follows the schedule in the
 experiment file instead, and the run does not wait.
@@ -17,21 +17,17 @@ from dataclasses import dataclass, field
 from operator import attrgetter
 from typing import NamedTuple
 
-from chaosctl.analysis.facts.leadership import leader_failures
 from chaosctl.analysis.facts.phases import FaultPeriod, Phases
 from chaosctl.analysis.facts.steps import RecordedStep, recorded_steps
-from chaosctl.analysis.metrics.consistency import lost_writes
-from chaosctl.analysis.metrics.outages import outages_of
 from chaosctl.recording.calls import Call
 from chaosctl.recording.event_types.runner import NotRecovered
 from chaosctl.recording.events import events_of
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.recording import Recording
-from chaosctl.reports.details.anomalies import failed_checks
+from chaosctl.reports.details.anomalies import failed_checks, lost_write_times_ns
 from chaosctl.reports.details.blame import blame_of
 from chaosctl.reports.details.evidence import MAX_FACTS
-from chaosctl.reports.details.tables import overall_value
-from chaosctl.reports.timeline.facts import facts_of, roles_at
+from chaosctl.reports.timeline.facts import facts_of, lost_writes_text, roles_at
 from chaosctl.reports.timeline.steps import (
     StepRow,
     calls_between,
@@ -43,9 +39,8 @@ from chaosctl.reports.timeline.steps import (
     step_row,
 )
 from chaosctl.reports.wording.fault_text import fault_clause
-from chaosctl.reports.wording.formatting import join_nonempty, time_text
+from chaosctl.reports.wording.formatting import join_nonempty, seconds_text
 from chaosctl.support.text import plural, printable
-from chaosctl.support.units import NS_PER_S
 
 MAX_ENTRIES = 100
 """How many entries we keep, since a fault may recur thousands of times. Blamed faults are kept beyond this limit."""
@@ -91,9 +86,8 @@ class TimelineEntry:
     @property
     def length_text(self) -> str:
         """How long its faults were active, or nothing for an instant."""
-        end_ns = max(fault.end_ns for fault in self.faults)
-        seconds = round((end_ns - self.start_ns) / NS_PER_S, 1)
-        return f"{seconds:.1f} s" if seconds else ""
+        length_ns = max(fault.end_ns for fault in self.faults) - self.start_ns
+        return seconds_text(length_ns) if length_ns else ""
 
     @property
     def success_ratio(self) -> float | None:
@@ -150,23 +144,13 @@ class FaultTimeline(NamedTuple):
             details += entry.details
         return list(dict.fromkeys(detail.time_ns for detail in [*details, *self.before, *self.after]))
 
-    def table(self, recording: Recording, limit: int = MAX_ENTRIES + 1) -> list[StepRow]:
-        """Return headings, and a row for each entry, or for the worst ones if there are more than `limit`."""
-        outages = outages_of(recording)
-        failovers = {each.fault.row.occurrence for each in leader_failures(recording)}
-
-        def badness(each: TimelineEntry) -> tuple[bool, bool, int, bool, float]:
-            estimates = outages.counted_for_faults(each.faults)
-            down_s = max((estimate.seconds for estimate in estimates), default=0)
-            is_failover = each.faults[-1].row.occurrence in failovers
-            return each.is_blamed, each.has_failed_to_recover, each.lost_count, is_failover, down_s
-
-        worst = sorted(self.shown, key=badness, reverse=True)[:limit]
+    def table(self, recording: Recording) -> list[StepRow]:
+        """Return headings, and a row for each entry."""
         rows = [step_headings(recording)]
-        for entry in sorted(worst, key=attrgetter("number")):
+        for entry in self.shown:
             rows.append(entry.cells._replace(effect=join_nonempty("; ", entry.cells.effect, entry.lost_text)))
-        if more := self.left_out + len(self.shown) - len(worst):
-            rows.append(StepRow(f"... {more} more", "", "", ""))
+        if self.left_out:
+            rows.append(StepRow(f"... {self.left_out} more", "", "", ""))
         return rows
 
 
@@ -256,7 +240,7 @@ def _timed_row(recording: Recording, fault: FaultPeriod, until_ns: int, *, gave_
     later = calls_between(recording, fault.end_ns, until_ns)
     served = f"{sum(call.is_in_time for call in later)} of {len(later)} succeeded" if later else ""
     afterwards = "not recovered" if gave_up else served
-    at = f"{fault.start_ns / NS_PER_S:.1f} s"
+    at = seconds_text(fault.start_ns)
     return StepRow(printable(fault.row.name), at, effect_text(recording, [fault], until_ns), afterwards)
 
 
@@ -285,7 +269,7 @@ class _Section:
         if more := self.facts[MAX_DETAILS:]:
             details.append(Detail(more[0].time_ns, f"{len(more)} more events, which `chaosctl report --all` lists"))
         if self.lost_writes_ns:
-            details.append(_lost_detail(self.lost_writes_ns))
+            details.append(Detail(self.lost_writes_ns[0], lost_writes_text(self.lost_writes_ns), is_anomaly=True))
         return sorted([*details, *self.evidence], key=attrgetter("time_ns"))
 
 
@@ -302,25 +286,11 @@ def _sections(run: StoredRun, groups: Sequence[_FaultGroup]) -> list[_Section]:
     for fact in facts_of(run):
         if not fact.is_told_by_counts:
             section_at(fact.time_ns).facts.append(Detail(fact.time_ns, fact.text))
-    for time_ns in _lost_times_ns(run):
+    for time_ns in lost_write_times_ns(run):
         section_at(time_ns).lost_writes_ns.append(time_ns)
     for detail in _evidence(run):
         section_at(detail.time_ns).evidence.append(detail)
     return sections
-
-
-def _lost_times_ns(run: StoredRun) -> list[int]:
-    measured = overall_value(run, "lost-writes")
-    if measured is None or not measured.value:
-        return []
-    return sorted(write.time_ns for write in lost_writes(run.recording).writes)
-
-
-def _lost_detail(times_ns: Sequence[int]) -> Detail:
-    if len(times_ns) == 1:
-        return Detail(times_ns[0], "a write is acknowledged, and later lost", is_anomaly=True)
-    text = f"{len(times_ns)} writes are acknowledged from now until {time_text(times_ns[-1])}, and later lost"
-    return Detail(times_ns[0], text, is_anomaly=True)
 
 
 def _evidence(run: StoredRun) -> Iterator[Detail]:

@@ -4,29 +4,27 @@ A stepwise run injects its faults in *steps*, and waits after each step until th
 Each row says what the clients saw from the start of a fault until the recovery:
 
     fault      at      clients saw        afterwards
-    crash n1   2.0 s   31 ok, 4 failed    recovered within 1.2 s
+    crash n1   2.00 s  31 ok, 4 failed    recovered within 1.20 s
 """
 
 from bisect import bisect_left
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from typing import NamedTuple
 
 from chaosctl.analysis.facts.leadership import leader_failures, overlaps_of, terms_of
 from chaosctl.analysis.facts.phases import FaultPeriod
-from chaosctl.analysis.facts.steps import RecordedStep, recorded_steps
+from chaosctl.analysis.facts.steps import RecordedStep
 from chaosctl.analysis.metrics.demand import demand_of
 from chaosctl.analysis.metrics.outages import outages_of
 from chaosctl.recording.calls import Call, calls_of
-from chaosctl.recording.event_types.runner import (
-    NotRecovered,
-)
+from chaosctl.recording.event_types.runner import NotRecovered
 from chaosctl.recording.events import events_of
 from chaosctl.recording.recording import Recording, cached_per_recording
 from chaosctl.reports.timeline.outage_words import outage_text
-from chaosctl.reports.wording.formatting import join_nonempty
+from chaosctl.reports.wording.formatting import join_nonempty, seconds_text
 from chaosctl.support.text import printable
-from chaosctl.support.units import END_OF_TIME, NS_PER_S
+from chaosctl.support.units import END_OF_TIME
 
 
 class StepRow(NamedTuple):
@@ -50,20 +48,14 @@ def step_headings(recording: Recording) -> StepRow:
     return StepRow("fault", "at", "clients saw" if recording.info.load.has_clients else "election", "afterwards")
 
 
-def step_rows(recording: Recording) -> Iterator[StepRow]:
-    """Yield a row for each step that had an effect."""
-    ineffective = ineffective_faults(recording)
-    return (step_row(recording, step) for step in recorded_steps(recording) if step.end.fault not in ineffective)
-
-
 def step_row(recording: Recording, step: RecordedStep) -> StepRow:
     start_ns = step.faults[0].start_ns
     end_ns = max(fault.end_ns for fault in step.faults)
-    waited = f"{(step.end.time - end_ns) / NS_PER_S:.1f} s"
+    waited = seconds_text(step.end.time - end_ns)
     failure = "existing data stayed unreadable" if step.end.has_recovered else f"not recovered after {waited}"
     return StepRow(
         fault=printable(step.end.fault),
-        at=f"{start_ns / NS_PER_S:.1f} s",
+        at=seconds_text(start_ns),
         effect=effect_text(recording, step.faults, step.end.time),
         recovery=f"recovered within {waited}" if has_recovered(recording, step) else failure,
     )
@@ -111,12 +103,12 @@ def _leaders_text(recording: Recording, fault: FaultPeriod, until_ns: int) -> st
     new_terms = (term for term in terms_of(recording) if fault.start_ns < term.start_ns <= until_ns)
     successor = failure.successor if failure else next(new_terms, None)
     if successor:
-        text = f"{successor.node} leader after {max(0, successor.start_ns - fault.start_ns) / NS_PER_S:.1f} s"
+        text = f"{successor.node} leader after {seconds_text(max(0, successor.start_ns - fault.start_ns))}"
     else:
         text = "no new leader"
     overlaps = [each for each in overlaps_of(recording) if fault.start_ns <= each.start_ns <= until_ns]
     dual_ns = sum(overlap.end_ns - overlap.start_ns for overlap in overlaps)
-    return printable(f"{text}, two leaders for {dual_ns / NS_PER_S:.1f} s" if overlaps else text)
+    return printable(f"{text}, two leaders for {seconds_text(dual_ns)}" if overlaps else text)
 
 
 @cached_per_recording

@@ -15,6 +15,7 @@ from chaosctl.faults.wording import NO_ROLES, Names, Roles, name_nodes
 from chaosctl.recording.event_types.runner import FileDamaged
 from chaosctl.reports.wording.formatting import time_text
 from chaosctl.support.text import plural, printable
+from chaosctl.support.units import END_OF_TIME
 
 PAST_TENSE = {
     "is": "was",
@@ -45,9 +46,9 @@ def describe_fault(row: FaultRow, all_nodes: Sequence[str]) -> str:
     return clause if starts_with_node_name else clause[:1].upper() + clause[1:]  # "n2" must not become "N2".
 
 
-def describe_with_times(fault: FaultPeriod, all_nodes: Sequence[str], run_end_ns: int) -> str:
+def describe_with_times(fault: FaultPeriod) -> str:
     """Describe a fault as `describe_fault` does, and add when it was active."""
-    return describe_fault(fault.row, all_nodes) + _time_phrase(fault, run_end_ns)
+    return describe_fault(fault.row, all_nodes=()) + _time_phrase(fault)
 
 
 def describe_ineffective(row: FaultRow, all_nodes: Sequence[str]) -> str:
@@ -85,7 +86,7 @@ def fault_clause(row: FaultRow, all_nodes: Sequence[str], roles: Roles) -> str:
     return printable(clause or f'the fault "{row.name or row.kind}" is active')
 
 
-def _time_phrase(fault: FaultPeriod, run_end_ns: int) -> str:
+def _time_phrase(fault: FaultPeriod) -> str:
     """Return " at 1.000 s" or " from 1.000 s to 2.000 s"."""
     if fault.row.fault.message_limit():
         return ""  # The fault was active while it waited for its messages. That does not say when it hit them.
@@ -95,7 +96,7 @@ def _time_phrase(fault: FaultPeriod, run_end_ns: int) -> str:
     end = time_text(end_ns)
     if fault.row.fault.is_told_as_event or start == end:
         return f" at {start}"
-    if end_ns >= run_end_ns:
+    if end_ns >= END_OF_TIME:
         return f" from {start} to the end of the run"
     return f" from {start} to {end}"
 

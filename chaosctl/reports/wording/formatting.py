@@ -3,7 +3,6 @@
 import re
 
 from chaosctl.analysis.facts.phases import MAJORITY, MINORITY, side_label
-from chaosctl.recording.files.measurements import REGION_PREFIX
 from chaosctl.reports.wording.numbers import value_text
 from chaosctl.support.units import NS_PER_S
 
@@ -43,17 +42,17 @@ def slice_label(name: str) -> str:
     return SLICE_LABELS.get(name, name)
 
 
-def region_label(region: str | None) -> str:
-    """Return "region eu", as in the keys of comparisons and baselines, or "" for all regions."""
-    return REGION_PREFIX + region if region else ""
-
-
 # Times.
 
 
 def time_text(time_ns: int) -> str:
     """Return a run time as seconds, to the millisecond."""
     return f"{time_ns / NS_PER_S:z.3f} s"  # Never -0.000.
+
+
+def seconds_text(time_ns: int) -> str:
+    """Return a measured time with the digits of a metric: "0.23 s"."""
+    return value_text(time_ns / NS_PER_S, "s")
 
 
 def span_text(seconds: float) -> str:

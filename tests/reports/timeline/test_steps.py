@@ -5,12 +5,12 @@ Times are in milliseconds. The value of a read is `[key, value]`.
 
 import pytest
 
-from chaosctl.reports.timeline.steps import step_rows
 from tests.analysis.metrics.run_builder import RunBuilder
+from tests.reports.timeline.step_rows import step_rows
 
 
 @pytest.mark.parametrize(
-    ("later_read", "afterwards"), [("ok", "recovered within 0.5 s"), ("info:crash", "existing data stayed unreadable")]
+    ("later_read", "afterwards"), [("ok", "recovered within 0.50 s"), ("info:crash", "existing data stayed unreadable")]
 )
 def test_service_has_not_recovered_if_an_old_key_is_never_read_again(later_read, afterwards):
     run = (
@@ -35,4 +35,4 @@ def test_service_has_not_recovered_if_an_old_key_is_never_read_again(later_read,
     unserved = [{"node": "n1", "kind": "read", "error": "crash", "is_final": True}]
     run.event(9900, "", "not_recovered", "runner", since_ns=0, until_ns=1, timeout_ns=1, unserved=unserved)
 
-    assert [row.recovery for row in step_rows(run.recording)] == ["recovered within 0.5 s", afterwards]
+    assert [row.recovery for row in step_rows(run.recording)] == ["recovered within 0.50 s", afterwards]

@@ -20,12 +20,12 @@ from chaosctl.recording.calls import calls_of
 from chaosctl.recording.event_types.runner import FaultLengthened
 from chaosctl.recording.events import events_of
 from chaosctl.reports.details.limits import not_tried, untested_notes
-from chaosctl.reports.timeline.steps import step_rows
 from chaosctl.runner.planning import load_plan
 from chaosctl.services.experiment.step import steps_of
 from chaosctl.services.process.call_filter import can_filter
 from chaosctl.support.units import NS_PER_S
 from tests.conftest import ends_as, fails_given_time, skip_at_end
+from tests.reports.timeline.step_rows import step_rows
 
 PROGRAM = Path(__file__).with_name("planted_moments.py")
 STORE = """

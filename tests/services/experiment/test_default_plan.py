@@ -9,11 +9,11 @@ import pytest
 from chaosctl.cli.running import run_one
 from chaosctl.recording.calls import workload_calls
 from chaosctl.reports.details.limits import not_tried
-from chaosctl.reports.timeline.steps import step_rows
 from chaosctl.runner.planning import load_plan
 from chaosctl.services.experiment.step import steps_of
 from chaosctl.support.units import NS_PER_S
 from tests.conftest import ends_as, skip_at_end
+from tests.reports.timeline.step_rows import step_rows
 from tests.services.experiment.service_files import OPERATIONS, PROGRAM
 
 pytestmark = pytest.mark.processes

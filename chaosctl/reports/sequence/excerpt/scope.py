@@ -11,7 +11,7 @@ from chaosctl.analysis.facts.phases import FaultPeriod, Phases
 from chaosctl.analysis.facts.steps import recorded_steps
 from chaosctl.recording.calls import Call, calls_of, workload_calls
 from chaosctl.recording.files.verdict_document import CheckResult, Evidence
-from chaosctl.recording.recording import Recording
+from chaosctl.recording.recording import Recording, cached_per_recording
 from chaosctl.reports.timeline.milestones import Milestone, milestones_of
 from chaosctl.support.units import NS_PER_MS
 
@@ -172,11 +172,7 @@ def _faults_to_blame(
 
 def _cited_calls(recording: Recording, check: CheckResult) -> list[Call]:
     """Return the few operations of the evidence that explain a failure best."""
-    by_row: dict[int, Call] = {}
-    for call in calls_of(recording):
-        for row in call.rows:
-            by_row[row.index] = call
-
+    by_row = calls_by_row(recording)
     if check.contradiction is not None:
         # The history is not linearizable. `stuck` is the operation with the impossible answer, and `missed` is the
         # write that it should have seen. These two are enough if the write was acknowledged before `stuck` began.
@@ -213,6 +209,12 @@ def _typical_rows(evidence: Sequence[Evidence]) -> list[int]:
     if not pieces:
         return []
     return [*pieces[0].operations[:MAX_CITED_PER_PIECE], pieces[-1].operations[-1]]
+
+
+@cached_per_recording
+def calls_by_row(recording: Recording) -> dict[int, Call]:
+    """Return each call by the index of its invocation, and of its completion."""
+    return {row.index: call for call in calls_of(recording) for row in call.rows}
 
 
 def calls_by_index(calls: Iterable[Call]) -> dict[int, Call]:
