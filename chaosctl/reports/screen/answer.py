@@ -43,6 +43,7 @@ from chaosctl.reports.screen.values import NOT_MEASURED, measured_text
 from chaosctl.reports.timeline.facts import roles_at
 from chaosctl.reports.timeline.outage_words import outage_text
 from chaosctl.reports.timeline.shown_outages import (
+    ListedOutage,
     counted_outages,
     cut_off_outages,
     faults_behind_downtime,
@@ -58,6 +59,7 @@ ELECTION_WORKLOADS = ("leadership", "none")
 """They store no data. What they must keep consistent is who the leader is."""
 
 CONSISTENT = "the data stayed consistent"
+NOTHING_WRONG = "no wrong data was seen"
 CONSISTENT_IN_THE_END = "the data ended consistent, and this design lets reads see a partial commit"
 
 LATENCY_RISE = 2
@@ -217,7 +219,7 @@ def _intact_data_clause(run: StoredRun) -> str:
     if recording.info.workload in ELECTION_WORKLOADS:
         return _leaders_clause(run)
     if all(check.rank is not Rank.DATA for check in checks):
-        return _leaders_clause(run) or "no wrong data was seen"
+        return _leaders_clause(run) or NOTHING_WRONG
     return _consistent_data_clause(run)
 
 
@@ -233,7 +235,7 @@ def _leaders_clause(run: StoredRun) -> str:
     overlap = overall_value(run, "dual-leader-time")
     if overlap and overlap.value:
         if any(threshold.result is Verdict.FAIL for threshold in run.thresholds):  # It would seem to be the cause.
-            return _leaders_clause(run) or "no wrong data was seen"
+            return NOTHING_WRONG
         return f"two nodes claimed to be leader for {measured_text(run, 'dual-leader-time', overlap)}"
     return "there were never two leaders at once" if overlap and not overlap.is_lower_bound else ""
 
@@ -316,15 +318,7 @@ def _outage_clause(run: StoredRun) -> str:
     # Amid many failures, some come in a row by chance. That is no outage of its own.
     partial_s = max(map(_lost_seconds, degraded_periods(recording)), default=0)
     if local and local.outage.seconds > max(longest_s, partial_s):
-        homes = [home for home in (*recording.info.nodes, *recording.info.regions) if home in local.homes]
-        others = "the minority" if is_minority else f"the clients of {name_nodes(homes)}"
-        length = outage_text(recording, [local.outage])
-        if not outages:
-            has_only_waited = all(call.is_in_time for call in local.outage.missed)
-            suffered = "stalled for" if has_only_waited else "saw an outage of"
-            return f"{system} stayed up, but {others} {suffered} {length}"
-        link = "for" if len(outages) == 1 else "one of"
-        return f"{system} {_downtime_predicate(run, outages)}, and {others} {link} {length}"
+        return _local_outage_clause(run, system, local)
     if not outages:
         return ""
 
@@ -334,6 +328,20 @@ def _outage_clause(run: StoredRun) -> str:
     if partial_s > longest_s:
         return f"{clause}, and {_failures_clause(run)}"
     return clause
+
+
+def _local_outage_clause(run: StoredRun, system: str, local: ListedOutage) -> str:
+    """Return the outage of some clients after what the others saw. `system` is the name for those others."""
+    recording = run.recording
+    homes = [home for home in (*recording.info.nodes, *recording.info.regions) if home in local.homes]
+    victims = "the minority" if _is_of_minority(recording, local.outage) else f"the clients of {name_nodes(homes)}"
+    length = outage_text(recording, [local.outage])
+    if outages := counted_outages(recording):
+        link = "for" if len(outages) == 1 else "one of"
+        return f"{system} {_downtime_predicate(run, outages)}, and {victims} {link} {length}"
+    if all(call.is_in_time for call in local.outage.missed):
+        return f"{system} stayed up, but {victims} stalled for {length}"
+    return f"{system} stayed up, but {victims} saw an outage of {length}"
 
 
 def _is_of_minority(recording: Recording, outage: OutageEstimate) -> bool:

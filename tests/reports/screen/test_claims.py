@@ -270,3 +270,17 @@ def test_no_amount_of_text_overflows_the_screen_or_controls_the_terminal(store, 
     assert len(lines) <= 24
     assert all(len(line) <= 80 and line.isprintable() for line in lines)
     assert "chaosctl report " in lines[-1]
+
+
+@pytest.mark.thorough
+def test_two_leaders_are_not_told_beside_a_limit_that_they_did_not_miss(simulated):
+    run = simulated("""
+        duration = "2s"
+        seed = 1
+        system = { pattern = "bully", nodes = 3 }
+        highlight = ["dual-leader-time"]
+        faults = [{ kind = "pause", target = "leader", at = "500ms", duration = "800ms" }]
+        expect.thresholds = ["failover-time < 1ms"]
+    """)
+    assert run.metrics.value("dual-leader-time") > 0
+    assert cell_of(run, "dual-leader-time") not in screen_of(run).answer

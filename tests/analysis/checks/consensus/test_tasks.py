@@ -69,11 +69,11 @@ def test_one_run_counts_per_task(events, answers, audits, verdict):
 @pytest.mark.parametrize(
     ("events", "verdict"),
     [
-        ("n3 started epoch=1 task=1; n3 obeyed epoch=2; n3 started epoch=2 task=2", "pass"),
-        ("n3 obeyed epoch=2; n3 started epoch=1 task=1", "fail"),
-        ("n3 obeyed epoch=2; n3/1 started epoch=1 task=1", "fail"),  # Also after a crash.
-        ("n3 obeyed epoch=2; n4 started epoch=1 task=1", "pass"),  # n4 does not know epoch 2.
-        ("n3 obeyed epoch=2", "unknown"),
+        ("n3 started epoch=1 task=1; n3 epoch_accepted epoch=2; n3 started epoch=2 task=2", "pass"),
+        ("n3 epoch_accepted epoch=2; n3 started epoch=1 task=1", "fail"),
+        ("n3 epoch_accepted epoch=2; n3/1 started epoch=1 task=1", "fail"),  # Also after a crash.
+        ("n3 epoch_accepted epoch=2; n4 started epoch=1 task=1", "pass"),  # n4 does not know epoch 2.
+        ("n3 epoch_accepted epoch=2", "unknown"),
     ],
 )
 def test_workers_reject_old_epochs(events, verdict):
