@@ -40,7 +40,7 @@ Cut = tuple[str, str]
 """A blocked link: (sender, receiver)."""
 
 PHRASE_BY_SHAPE = {
-    "star": "leaves {} as the only connection between the other nodes",
+    "star": "leaves {} as the only link between the other nodes",
     "bridge": "splits the nodes, and only {} reaches both halves",
     "chain": "leaves only a chain of connections, with {} at one end",
     "ring": "leaves each node connected to a different majority",
