@@ -273,6 +273,16 @@ def text_of(experiment: str) -> str:
     return experiment if "\n" in experiment else EXPERIMENTS[experiment].read_text(encoding="utf-8")
 
 
+def expected_failures():
+    """Yield the experiments that must fail on a built-in pattern. Each broken variant has one."""
+    for name in sorted(EXPERIMENTS):
+        text = text_of(name)
+        if 'verdict = "fail"' in text:
+            system = tomllib.loads(text)["system"]
+            if "pattern" in system and system.get("options", {}).keys().isdisjoint({"backend", "broker"}):
+                yield name
+
+
 def first_of_each_pattern(names: Iterable[str]) -> list[str]:
     """Return one of these experiments for each pattern that they run."""
     firsts: dict[str, str] = {}

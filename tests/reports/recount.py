@@ -190,7 +190,7 @@ class Recount:
         return _with_several_values((event.index, event.command) for event in self.events("applied"))
 
     def stale_tasks(self):
-        pairs = [(a, b) for a in self.events("obeyed") for b in self.events("started") if a.node == b.node]
+        pairs = [(a, b) for a in self.events("epoch_accepted") for b in self.events("started") if a.node == b.node]
         return len({b.task for a, b in pairs if a.time <= b.time and a.epoch > b.epoch})
 
     def overlapping_leases(self):

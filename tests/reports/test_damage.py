@@ -1,13 +1,11 @@
 """A report states the damage that happened, with its true amount, and no other."""
 
-import tomllib
-
 import pytest
 
 from chaosctl.reports.details.anomalies import found_anomalies
 from chaosctl.reports.details.incidents import data_comparison
 from chaosctl.reports.screen.of_run import screen_of
-from tests.conftest import EXPERIMENTS, text_of
+from tests.conftest import expected_failures
 from tests.reports.recount import Recount
 
 IN_CI = [
@@ -30,16 +28,6 @@ workload.script = [
   { at = "800ms", node = "n2", f = "transfer", value = { from = "a1", to = "a0", amount = 180 } },
 ]
 """
-
-
-def expected_failures():
-    """Yield the experiments that must fail on a built-in pattern. Each broken variant has one."""
-    for name in sorted(EXPERIMENTS):
-        text = text_of(name)
-        if 'verdict = "fail"' in text:
-            system = tomllib.loads(text)["system"]
-            if "pattern" in system and system.get("options", {}).keys().isdisjoint({"backend", "broker"}):
-                yield name
 
 
 @pytest.mark.rows(ci={"name": IN_CI})

@@ -13,9 +13,7 @@ from chaosctl.reports.details.blame import blame_of
 from chaosctl.reports.screen.steps import AT_THE_END, MAX_STEPS, MAX_WIDTH, steps_of
 from chaosctl.reports.screen.why import why_notes
 from chaosctl.reports.wording.formatting import time_text
-from tests.conftest import EXPERIMENTS, text_of
-
-FAILING = [name for name in sorted(EXPERIMENTS) if "\npattern = " in text_of(name) and "violates" in text_of(name)]
+from tests.conftest import expected_failures
 
 
 def recorded_times(run):
@@ -33,7 +31,7 @@ def recorded_times(run):
 
 
 @pytest.mark.conformance
-@pytest.mark.parametrize("name", FAILING)
+@pytest.mark.parametrize("name", list(expected_failures()))
 def test_each_step_happened_at_its_time_and_node_and_fits_a_line(shipped):
     steps = steps_of(shipped)
     recorded = recorded_times(shipped)

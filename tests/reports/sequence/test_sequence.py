@@ -96,7 +96,7 @@ FIGURES = {
         "n1>n2,n3 prepare 1.n1",
         "n3>n1,n2 prepare 1.n3",
         "n3>n1,n2 accept 1.n3, value 3",
-        "n2,n3>n1 rejected 1.n1, promised 1.n3",
+        "n2,n3>n1 nack 1.n1, promised 1.n3",
         "n3 sees value 3 chosen",
         "n2,n3>n1 promise 2.n1, has accepted 3 in 1.n3",
         "n1>n2,n3 accept 2.n1, value 3",
@@ -149,7 +149,7 @@ FIGURES = {
         "n1>n2 append to",
         "n2>n1 append ok",
         "n1 crash",
-        "n2>.* claim",
+        "n2>.* new epoch",
         "n2 becomes leader",
     ],
     "raft/crash": [
