@@ -89,9 +89,11 @@ def steps_of(run: StoredRun) -> list[StepLine]:
         return []
     diagram = diagram_of(run) or Diagram(lifelines=[], steps=[], caption="")
     evidence = _evidence(run.recording, check, diagram)
-    periods = _faults_that_matter(run)
-    faults = _starts_of(run.recording, periods)
     findings = _findings(check)
+    # A later fault may have done more damage, but not the damage that these steps tell.
+    seen_ns = max((moment.time_ns for moment in [*evidence, *findings]), default=END_OF_TIME)
+    periods = [fault for fault in _faults_that_matter(run) if fault.start_ns <= seen_ns]
+    faults = _starts_of(run.recording, periods)
     reactions = _reactions(run.recording, diagram, periods, [*evidence, *findings])
 
     # The two ends of the evidence make the violation. Then each source gets a turn before any gets the rest.
