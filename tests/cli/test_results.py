@@ -10,6 +10,7 @@ import tomllib
 from itertools import count
 from math import exp, factorial
 from pathlib import Path
+from statistics import mean
 
 import pytest
 
@@ -108,9 +109,9 @@ def read_table(command: str) -> dict[str, list[float | str]]:
 
 
 def parse_cell(cell: str) -> float | str:
-    """Return a number without its unit, and other text as it is."""
+    """Return a number without its unit, the middle of a range, and other text as it is."""
     number, _, _unit = cell.removesuffix("/s").partition(" ")
-    return float(number) if number[0].isdigit() else cell
+    return mean(map(float, number.split("–"))) if number[0].isdigit() else cell
 
 
 STORES = ("multi-paxos", "quorum-register", "primary-backup", "single", "automatic-failover", "eventual")
@@ -373,7 +374,7 @@ def test_only_a_server_without_retries_recovers():
     rows = read_table("capacity/{no-retries")
     assert rows["verdict"] == ["pass", "unknown", "unknown"]
     assert rows["availability before the pause"] == [100, 100, 100]
-    assert rows["recovery time"][0] == pytest.approx((200 - 100) / 20, abs=0.3)
+    assert rows["recovery time"][0] == pytest.approx((200 - 100) / 20, abs=0.6)  # Its bounds are 0.8 s apart.
     assert all(cell.startswith("≥") for cell in rows["recovery time"][1:])
 
     after_s = 25 + 2  # With the grace period.
