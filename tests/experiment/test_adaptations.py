@@ -181,7 +181,7 @@ def test_one_note_names_what_was_adapted(text, adapted):
 
 # The two questions of Paxos.
 
-OPEN, CHOSEN = "an undecided value", "a chosen value"
+OPEN, CHOSEN = "deciding under faults", "a fault after the decision"
 MAJORITY = '{ kind = "crash", target = "majority", at = "1s", duration = "200ms", disk = "%s" }'
 
 

@@ -8,7 +8,7 @@ EQUIVALENT: dict[str, str] = {
     "bully.Member.become_coordinator: await self.send(node, Coordinator(term=term)) -> pass": (
         "The first heartbeat follows at once, and says the same."
     ),
-    "outbox.reconciler.Reconciler.send_again: message.again + 1 -> (message.again - (1))": (
+    "outbox.reconciler.Reconciler.send_again: message.resends + 1 -> (message.resends - (1))": (
         "Any number will do that the message did not have before."
     ),
     "raft_election.Voter.become_candidate: 1 -> 2": "Terms must grow, but may leave numbers out.",
@@ -16,7 +16,7 @@ EQUIVALENT: dict[str, str] = {
     "((self.state == PRE_CANDIDATE) or (vote.term == self.current_term + 1))": (
         "Pre-votes promise nothing. An old one only lets an election begin that a real vote decides."
     ),
-    'txn_store.TxnStore.on_since: log = [self.store.get(f"log/{number:09}", Changes) for number in numbers] '
+    'txn_store.TxnStore.on_catch_up: log = [self.store.get(f"log/{number:09}", Changes) for number in numbers] '
     'await self.store.sync("tell") -> await self.store.sync("tell") '
     'log = [self.store.get(f"log/{number:09}", Changes) for number in numbers]': (
         "Which entries are read is decided before the sync, and an entry never changes."

@@ -134,7 +134,7 @@ def test_synced_state_survives_a_kill(start_node, tmp_path):
     restarted = start_node(**settings, incarnation=1)
     restarted.initialize()
     restarted.send({"type": "prepare", "msg_id": 3, "ballot": [3, "n9"]}, src="n9")
-    assert restarted.wait_for("refused")["promised"] == [7, "n9"]
+    assert restarted.wait_for("nack")["promised"] == [7, "n9"]
 
 
 @pytest.mark.thorough
