@@ -8,6 +8,7 @@ The word "so" follows only a fault without which the failure does not happen (`d
 """
 
 from collections.abc import Sequence
+from math import isclose
 
 from msgspec.structs import replace
 
@@ -379,7 +380,7 @@ def _lost_seconds(period: DegradedPeriod) -> float:
 def _failures_clause(run: StoredRun) -> str:
     for phase, words in ((FAULTS, " during the faults"), (ALL, "")):
         availability = overall_value(run, "availability", phase)
-        if availability and availability.value is not None and availability.value < 1:
+        if availability and availability.value is not None and not isclose(availability.value, 1):
             share = measured_text(run, "availability", availability)
             if run.recording.info.load.is_closed_loop:
                 return f"clients were served for {share} of the time{words}"
