@@ -89,7 +89,11 @@ def gaps_of_ineffective_faults(recording: Recording) -> Iterator[CoverageGap]:
             yield _missed_start(recording, history)
         elif gap := _missed_effect(recording, history, needs_disk_calls=name in disk_faults):
             yield gap
+    yield from _missing_ballot(recording)
 
+
+def _missing_ballot(recording: Recording) -> Iterator[CoverageGap]:
+    """Yield a reason if Paxos lost data, and no ballot has asked for the chosen value since."""
     # A user's pattern may report no ballots at all. Then only the response of its restarted proposer is checked.
     reports_ballots = was_emitted(recording, "promised") and was_emitted(recording, "proposed")
     if reports_ballots and lacks_ballot_after_disk_loss(recording):

@@ -154,12 +154,6 @@ def summary_json(run: StoredRun) -> dict[str, Any]:
         if verdict.disturbance and depends_on_time(name):
             disturbed.append(name)
 
-    missed = []
-    for each in verdict.thresholds:
-        if each.result != "pass":
-            name = threshold_text(each, unit_of(run, each.metric))
-            missed.append(MissedThreshold(name, each.result, each.value, each.min, each.max))
-
     document = RunSummary(
         schema=1,
         experiment=screen.headline.name,
@@ -173,13 +167,22 @@ def summary_json(run: StoredRun) -> dict[str, Any]:
         notes=[printable(f"{label}: {text}", MAX_TEXT_CHARS) for label, text in screen.main_notes[:MAX_LINES]],
         failed_checks=list(failed_checks(run)),
         unknown_checks=[name for name, check in verdict.checks.items() if check.result == "unknown"],
-        missed_thresholds=missed[:MAX_LINES],
+        missed_thresholds=_missed_thresholds(run)[:MAX_LINES],
         baseline=run.baseline.verdict if run.baseline else None,
         metrics=values,
         bounds=bounds,
         disturbed=disturbed,
     )
     return dict(msgspec.to_builtins(document))
+
+
+def _missed_thresholds(run: StoredRun) -> list[MissedThreshold]:
+    missed = []
+    for each in run.thresholds:
+        if each.result != "pass":
+            name = threshold_text(each, unit_of(run, each.metric))
+            missed.append(MissedThreshold(name, each.result, each.value, each.min, each.max))
+    return missed
 
 
 def as_json(run: StoredRun) -> dict[str, Any]:

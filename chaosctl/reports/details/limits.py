@@ -89,13 +89,7 @@ def untested(recording: Recording) -> Iterator[str]:
     info = recording.info
     if info.setup.is_counterexample:
         return
-    if recording.complete and (why := skipped_checks(recording).get(DURABILITY)):
-        yield f"durability: {as_clause(why[0].lower() + why[1:])}"
-    has_unchecked_requests = events_of(recording, ScenarioLearned) or final_reading(recording) is None
-    if info.workload == "application" and has_unchecked_requests and not has_ended_trial(recording):
-        yield "lost or duplicate work: `chaosctl explore` looks for it"
-    if operations := {call.invoked.f for call in calls_of(recording) if call.error == "not-supported"}:
-        yield f"{', '.join(sorted(operations))}: the program does not support that"
+    yield from _untested_data(recording)
     yield from _untested_in_paxos(recording)
     if missed := missed_step(recording):
         yield f"the worst moment: {missed.fault} {CAUGHT_NONE}"
@@ -188,6 +182,17 @@ def _drain_notes(recording: Recording) -> Iterator[str]:
         yield f"{count_text(len(finished_ns), 'open request')} finished after SIGTERM, the last one after {longest}."
     if refused_count := sum(refused_connection_count(recording, drain) for drain in drains):
         yield f"After SIGTERM, nodes refused {count_text(refused_count, 'new connection')}."
+
+
+def _untested_data(recording: Recording) -> Iterator[str]:
+    """Yield the damage that no check has looked for, and the operations that the program lacks."""
+    if recording.complete and (why := skipped_checks(recording).get(DURABILITY)):
+        yield f"durability: {as_clause(why[0].lower() + why[1:])}"
+    has_unchecked_requests = events_of(recording, ScenarioLearned) or final_reading(recording) is None
+    if recording.info.workload == "application" and has_unchecked_requests and not has_ended_trial(recording):
+        yield "lost or duplicate work: `chaosctl explore` looks for it"
+    if operations := {call.invoked.f for call in calls_of(recording) if call.error == "not-supported"}:
+        yield f"{', '.join(sorted(operations))}: the program does not support that"
 
 
 def _untested_draining(recording: Recording) -> Iterator[str]:

@@ -68,21 +68,24 @@ class TraceSteps:
         self._causes = set(self._causes_of_evidence(recording, entries, scopes))
         self._threads = self._threads_to_follow(recording, scopes[0])
         self._notes = _notes_of_whole_run(recording, entries, scopes[0])
+        self._shown, self._repeated = self._choose_steps(run, entries)
+        self._overtaken = _overtaken(entries, self._shown)
 
-        audits = set(self._audits(recording))
+    def _choose_steps(self, run: StoredRun, entries: Sequence[Entry]) -> tuple[set[Action], set[Action]]:
+        """Return the actions that get a step, and the first occurrences of those that get none."""
+        audits = set(self._audits(run.recording))
         findings = self._cited | audits
         unneeded = set(self._unneeded(run.experiment.generated.healthy_load))
         heartbeats: set[Action] = set()
         # If the check has waited in vain, a step is missing, and any other step may show what happened instead.
-        if self._cited and not scopes[0].evidence.is_overdue:
+        if self._cited and not self._evidence[0].is_overdue:
             unneeded |= set(self._actions) - _causal_past(findings | self._causes, entries)
             heartbeats = set(filter(self._is_heartbeat, self._actions))
         first_of = _first_occurrences(entries, unneeded)
         news = {action for action, first in first_of.items() if action is first} - heartbeats
         news |= _last_heartbeats(heartbeats, self._cited - audits, entries)
-        self._shown = (_with_their_triggers(news, self._actions) - unneeded) | self._causes | findings
-        self._repeated = {first for action, first in first_of.items() if action not in self._shown}
-        self._overtaken = _overtaken(entries, self._shown)
+        shown = (_with_their_triggers(news, self._actions) - unneeded) | self._causes | findings
+        return shown, {first for action, first in first_of.items() if action not in shown}
 
     def steps_of(self, entry: Entry) -> Iterator[Step]:
         match entry:
