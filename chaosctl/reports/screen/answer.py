@@ -61,7 +61,7 @@ ELECTION_WORKLOADS = ("leadership", "none")
 
 CONSISTENT = "the data stayed consistent"
 NOTHING_WRONG = "no wrong data was seen"
-CONSISTENT_IN_THE_END = "the data ended consistent, and this design lets reads see a partial commit"
+CONSISTENT_IN_THE_END = "the data ended consistent, but some reads saw a partial commit, as designed"
 
 LATENCY_RISE = 2
 """The answer mentions a latency that is this many times as high during faults as before them."""

@@ -151,7 +151,7 @@ def _notes_on_availability(run: StoredRun) -> Iterator[NoteLine]:
     recording = run.recording
     waited = {sample.call.invoked.index for sample in demand_of(recording).samples if sample.has_waited}
     if waited:
-        text = f'{count_text(len(waited), "request")} succeeded after the fault, so only in "whole run".'
+        text = f'{count_text(len(waited), "request")} hung until the fault ended, which lowers "faults".'
         yield NoteLine(DETAIL if failed_checks(run) else "Waited", text)
     if (count := failures_at_startup(recording)) and not failures_without_fault(recording):  # Those are trouble.
         is_judged = any(each.metric == "availability" and each.phase in (ALL, BEFORE) for each in run.thresholds)
