@@ -58,9 +58,13 @@ class Files:
         with (gzip.open if name.endswith(".gz") else open)(self.folder / name) as file:
             return [json.loads(line) for line in file]
 
-    def leader_lines(self):
-        """Return the exact lines about leaders."""
-        lines, leaders, dead = [], set(), set()
+    def names_in(self, text):
+        """Return the nodes and regions that a text names, in its order."""
+        return [word for word in re.findall(r"[\w-]+", text) if word in (*self.info["nodes"], *self.info["regions"])]
+
+    def leader_changes(self):
+        """Return the time, kind and node of each line about a leader, and a regular expression for its values."""
+        changes, leaders, dead = [], set(), set()
         for row in self.events:
             node, fields = row["node"], row.get("fields", {})
             if row["event"] in ("killed", "exited"):
@@ -68,14 +72,14 @@ class Files:
                 dead.add((node, fields.get("incarnation", row.get("incarnation", 0))))
             elif row["event"] == self.info["leader_event"] and (node, row.get("incarnation", 0)) not in dead:
                 leaders.add(node)
-                number = self._number_of_claim(fields)
                 regions = [region for region, nodes in self.info["regions"].items() if node in nodes]
                 name = f"{node} ({regions[0]})" if regions else node
-                lines.append((row["time"], f"{name} becomes leader{number}"))
+                values = rf"^{re.escape(name)} \D+{re.escape(self._number_of_claim(fields))}$"
+                changes.append((row["time"], "leads", node, values))
             elif row["event"] == self.info["stepped_down_event"] and node in leaders:
                 leaders.remove(node)
-                lines.append((row["time"], f"{node} steps down"))
-        return lines
+                changes.append((row["time"], "steps-down", node, f"^{node} "))
+        return changes
 
     def _number_of_claim(self, fields):
         """Return " (term 2)", with the word that the pattern's messages use for that number."""
@@ -86,13 +90,21 @@ class Files:
         word = "token" if "at_most" in fields else "term"
         return f" ({word} {fields['term']})" if fields.get("term") else ""
 
-    def loss_lines(self):
-        """Return the exact line about messages that no fault lost."""
+    def expected_lines(self):
+        """Yield the time, some fields of the `Fact` and a regular expression for each line that the run must have."""
+        for time, kind, node, pattern in self.leader_changes():
+            yield time, {"kind": kind, "nodes": (node,)}, pattern
+        for time, pattern in [*self.loss_patterns(), *self.milestone_patterns()]:
+            yield time, {}, pattern
+        for time, occurrence, pattern in self.fault_patterns():
+            yield time, {"occurrence": occurrence}, pattern
+
+    def loss_patterns(self):
+        """Yield a time and a regular expression for the line about messages that no fault lost."""
         rows = self.rows("messages.jsonl.gz")
-        times = [row["time"] for row in rows if row.get("why") == "loss" and not row.get("faults")]
-        if len(times) > 1:
-            return [(times[0], f"[network] loses {len(times)} messages, the last at {times[-1] / 1e9:.3f} s")]
-        return [(time, "[network] loses 1 message") for time in times]
+        if times := [row["time"] for row in rows if row.get("why") == "loss" and not row.get("faults")]:
+            last = f"{times[-1] / 1e9:.3f} s" if len(times) > 1 else ""
+            yield times[0], rf"^\[network]\D+{len(times)}\D+{last}$"
 
     def milestone_patterns(self):
         """Yield a time and a regular expression for the first milestone of each kind."""
@@ -100,36 +112,35 @@ class Files:
             if rows := [row for row in self.events if row["event"] == name]:
                 count = len({row["id"] for row in rows})
                 start = f"^{rows[0]['node']} {self.info['event_captions'][name].split()[0]}"
-                yield rows[0]["time"], f"{start}.*first of {count} times" if count > 1 else start
+                yield rows[0]["time"], rf"{start}.* {count} times" if count > 1 else start
 
     def fault_patterns(self):
-        """Yield a time and a regular expression for each line that the faults must have."""
+        """Yield a time, an occurrence and a regular expression for each line that the faults must have."""
         starts = [row for row in self.faults if row["phase"] == "applied"]
         ends = {row["occurrence"]: row for row in self.faults if row["phase"] == "healed"}
         if not starts and not any(self.milestone_patterns()):
-            yield 0, "no fault starts"
+            yield 0, None, "fault"
         for start in starts:
-            end, kind = ends[start["occurrence"]], start["kind"]
+            occurrence, kind = start["occurrence"], start["kind"]
+            end = ends[occurrence]
             if not end.get("touched"):
-                yield start["time"], f'"{start["name"]}" starts, but '
+                yield start["time"], None, f'"{start["name"]}"'
             elif start["fault"].get("match", {}).get("count"):
                 messages = self.rows("messages.jsonl.gz")
-                hit = next(row["id"] for row in messages if start["occurrence"] in row.get("faults", ()))
-                yield next(row["time"] for row in messages if row["id"] == hit), FAULT_WORDS[kind]
+                hit = next(row["id"] for row in messages if occurrence in row.get("faults", ()))
+                yield next(row["time"] for row in messages if row["id"] == hit), occurrence, FAULT_WORDS[kind]
             else:
                 named = min(start["groups"], key=len) if start.get("groups") else []
                 named = start["targets"] if kind in ("crash", "pause") else named
                 nodes = "".join(rf"(?=.*\b({node}|\d+ nodes)\b)" for node in named)
-                yield start["time"], f"{nodes}.*({FAULT_WORDS.get(kind, kind)})"
+                yield start["time"], occurrence, f"{nodes}.*({FAULT_WORDS.get(kind, kind)})"
                 if kind == "crash" or end["time"] > start["time"]:
+                    actor = "^(?=.*chaosctl)" if end.get("is_cut_short") else "^(?!.*chaosctl)"
                     verb = {"crash": "restart", "pause": "resume"}.get(kind)
-                    if end.get("is_cut_short"):
-                        yield end["time"], f"{nodes}chaosctl {verb}s" if verb else f"chaosctl (ends|heals) .*{kind}"
-                    else:
-                        yield end["time"], f"{nodes}.* {verb}s?$" if verb else f"{kind}.* (ends|heals)$"
+                    yield end["time"], occurrence, f"{actor}{nodes}.*{verb}" if verb else f"{actor}.*{kind}"
 
     def check_outage(self, time, f, nodes, length):
-        """Check "not served for `length` s", or "served again" if there is no length."""
+        """Check the start of an outage of this length, or its end if there is no length."""
         calls = [call for call in self.calls if f in (None, call["f"]) and (not nodes or call["home"] in nodes)]
         if length is None:
             assert time in [call["end"] for call in calls if call.get("is_in_time")]
@@ -145,7 +156,7 @@ class Files:
         assert nodes or high + rounding_ns >= max(failures, default=time) - time, "it lasts until the last failure"
 
     def check_share(self, start, end, f, nodes, percent):
-        """Check "55 % succeed until". Operations under way at either end may count on the other side of it."""
+        """Check the share that succeeded. Operations under way at either end may count on the other side of it."""
         calls = [call for call in self.calls if f in (None, call["f"]) and (not nodes or call["home"] in nodes)]
         fault_ends = [row["time"] for row in self.faults if row["phase"] == "healed"]
         due = [call for call in calls if start <= call["due"] < end]
@@ -156,21 +167,22 @@ class Files:
         assert 0 <= percent < 100
         assert percent / 100 == pytest.approx(served / len(due), abs=0.01 + (1 + len(unsure)) / len(due))
 
-    def confirms_overload(self, start, text):
-        """Return whether a line is about an overload, which must then be true."""
-        if not (match := re.fullmatch(r"(\S+) is overloaded until (\S+) s", text)):
-            return False
-        node, end = match[1], float(match[2]) * 1e9
+    def check_overload(self, start, end, node):
         rows = [row for row in self.events if (row["node"], row["event"]) == (node, "cpu_used")]
         busy_ns = sum(row["fields"]["busy_ns"] for row in rows if start < row["time"] <= round(end))
         assert busy_ns == pytest.approx(end - start, rel=0.05)
         assert any(start <= call["due"] <= end and not call.get("is_in_time") for call in self.calls)
-        return True
 
     def check_leaders(self, time, nodes):
         for node in nodes:
-            said = [text for at, text in self.leader_lines() if at <= time and text.startswith(f"{node} ")]
-            assert " becomes leader" in said[-1]
+            kinds = [kind for at, kind, leader, _ in self.leader_changes() if at <= time and leader == node]
+            assert kinds[-1] == "leads"
+
+    def check_choice(self, time, ballot, value, acceptors):
+        fields = {"ballot": ballot, "value": value, "slot": 0}
+        rows = [row for row in self.events if row["event"] == "accepted" and row["fields"] == fields]
+        assert set(acceptors) <= {row["node"] for row in rows if row["time"] <= time}
+        assert len({row["node"] for row in rows if row["time"] < time}) < self.info["quorum"] <= len(acceptors)
 
     def check_lost_writes(self, time, count):
         lost = json.loads((self.folder / "metrics.json").read_text())["lost-writes"]["values"]

@@ -1,13 +1,13 @@
 """The timeline of facts: every line is true, and no fault, leader or loss is missing.
 
-`Files` recomputes the lines from the folder of a run with nothing but `json`. The other tests build recordings by hand,
-with times in milliseconds, for what the built-in experiments do not show.
+`Files` recomputes the lines from the folder of a run with nothing but `json`. It compares times, names and numbers,
+and no sentences. The other tests build recordings by hand, with times in milliseconds, for what the built-in
+experiments do not show.
 """
 
 import json
 import random
 import re
-from collections import Counter
 
 import pytest
 
@@ -23,64 +23,75 @@ from tests.services.backends.conftest import need
 
 SAMPLE = ("raft-election/leader-crash", "split-brain/no-quorum", "two-phase-commit/log-after-send")
 
+NUMBER = r"(?<![\w.-])\d+(?:\.\d+)?"
+"""Matches a number, but not the digits of a name."""
+
+LENGTH = rf"((?:[<≥] )?{NUMBER}(?:–{NUMBER})?) s\b"
+
+EVENTS = {"exit": "exited", "again": "started", "reject": "command_rejected", "discard": "discarded"}
+"""The event behind a line that only says what one node did, by the term in that line."""
+
 
 def check_every_line(folder):
-    """Strike out each line that the files confirm. None may be missing, and none may remain."""
+    """Strike out each line that the files demand. None may be missing, and the files must confirm the others."""
     files = Files(folder)
-    facts = [(fact.time_ns, fact.text) for fact in facts_of(read_run(folder))]
-    assert [time for time, _ in facts] == sorted(time for time, _ in facts)
+    facts = facts_of(read_run(folder))
+    assert [fact.time_ns for fact in facts] == sorted(fact.time_ns for fact in facts)
 
-    exact = Counter(files.leader_lines() + files.loss_lines())
-    assert not exact - Counter(facts)
-    lines = [line for line in (Counter(facts) - exact).elements() if not files.confirms_overload(*line)]
-    for time, pattern in [*files.fault_patterns(), *files.milestone_patterns()]:
-        matching = [line for line in lines if line[0] == time and re.search(pattern, line[1])]
-        assert matching, f"no line at {time} has {pattern}"
-        lines.remove(matching[0])
-        files.check_leaders(time, re.findall(r"(\w+) \(leader\)", matching[0][1]))
+    others = list(facts)
+    for time, fields, pattern in files.expected_lines():
+        candidates = [fact for fact in others if fact.time_ns == time and fields.items() <= fact._asdict().items()]
+        matching = [fact for fact in candidates if re.search(pattern, fact.text)]
+        assert matching, f"no line at {time} has {fields} and {pattern}"
+        others.remove(matching[0])
+        files.check_leaders(time, re.findall(r"(\w+) \(leader\)", matching[0].text))
+    for fact in others:
+        assert fact.kind == "event", f"the files have no such fault or leader: {fact}"
+        check_values(files, fact)
 
-    for time, text in lines:
-        clients = r'(?:clients|"(.+)" operations)(?: (?:of|at) (.+))?'
-        if match := re.fullmatch(f"the outage ends for {clients}", text):
-            f, nodes = match.groups()
-            files.check_outage(time, f, nodes and re.split(", | and ", nodes), None)
-        elif match := re.fullmatch(f"{clients} see an outage of (.+) s", text):
-            f, nodes, length = match.groups()
-            files.check_outage(time, f, nodes and re.split(", | and ", nodes), length)
-        elif match := re.fullmatch(r'(\d+) % of (?:"(.+)" )?operations(?: at (.+))? succeed until (\S+) s', text):
-            percent, f, nodes, until = match.groups()
-            files.check_share(time, float(until) * 1e9, f, nodes and re.split(", | and ", nodes), int(percent))
-        elif match := re.fullmatch("(.+) (exits unexpectedly|starts again)", text):
-            event = "exited" if "exits" in text else "started"
-            assert (time, match[1], event) in [(row["time"], row["node"], row["event"]) for row in files.events]
-        elif match := re.fullmatch(r"ballot (\d+)\.(\S+) chooses value (.+) \(accepted by (.+)\)", text):
-            ballot = {"ballot": [int(match[1]), match[2]], "value": int(match[3]), "slot": 0}
-            rows = [row for row in files.events if row["event"] == "accepted" and row["fields"] == ballot]
-            assert set(match[4].split(", ")) <= {row["node"] for row in rows if row["time"] <= time}
-            assert len({row["node"] for row in rows if row["time"] < time}) < files.info["quorum"]
-        elif match := re.match(r"(?:(\S+) and (\S+) both|several nodes) claim to be leader", text):
-            files.check_leaders(time, filter(None, match.groups()))
-        elif match := re.match(r"clients make (?:at least )?(\d+) writes? that (is|are) later lost", text):
-            files.check_lost_writes(time, int(match[1]))
-        elif match := re.match(r"(\S+) (?:is|was not) (?:added|removed): (?:the members are (.+))?", text):
-            check_change_of_members(files, time, *match.groups())
-        elif match := re.match(r'(\S+) rejects the command "', text):
-            assert (time, match[1], "command_rejected") in [(r["time"], r["node"], r["event"]) for r in files.events]
-        else:
-            node = text.removesuffix(" discards writes and resyncs from another node")
-            assert (time, node, "discarded") in [(row["time"], row["node"], row["event"]) for row in files.events]
     outages = json.loads((folder / "metrics.json").read_text()).get("downtime", {"values": []})["values"]
     longest_s = max((value["value"] for value in outages if not value["node"]), default=0)
-    assert longest_s < 0.1 or any(re.search("see an outage|succeed until", text) for _, text in facts)
-    return [text for _, text in facts]
+    assert longest_s < 0.1 or any(length_of_outage(fact) or " % " in fact.text for fact in facts)
+    return facts
 
 
-def check_change_of_members(files, time, node, members):
-    if members:
-        commits = [row for row in files.events if row["event"] == "members_committed" and row["time"] == time]
-        assert members.split(", ") in [row["fields"]["members"] for row in commits]
+def check_values(files, fact):
+    """Recount the names and numbers of a line. One term in it says what they stand for."""
+    time, text = fact.time_ns, fact.text
+    names = files.names_in(text)
+    numbers = [float(number) for number in re.findall(NUMBER, text)]
+    f = next(iter(re.findall(r'"(.+)"', text)), None)
+    if "outage" in text:
+        files.check_outage(time, f, names, length_of_outage(fact))
+    elif " % " in text:
+        files.check_share(time, numbers[-1] * 1e9, f, names, numbers[0])
+    elif "overload" in text:
+        files.check_overload(time, numbers[0] * 1e9, names[0])
+    elif ballot := re.match(r"ballot (\d+)\.(\S+)", text):
+        files.check_choice(time, [int(ballot[1]), ballot[2]], numbers[-1], names[1:])
+    elif re.search("added|removed", text):
+        check_change_of_members(files, fact, *names)
+    elif term := re.search("|".join(EVENTS), text):
+        assert (time, names[0], EVENTS[term[0]]) in [(row["time"], row["node"], row["event"]) for row in files.events]
+    elif "lost" in text:
+        files.check_lost_writes(time, numbers[0])
+    else:
+        assert re.search(f"leader.* {LENGTH}", text), f"nothing recounts {fact}"
+        files.check_leaders(time, names)
+
+
+def check_change_of_members(files, fact, node, *members):
+    if fact.nodes:
+        commits = [row for row in files.events if row["event"] == "members_committed" and row["time"] == fact.time_ns]
+        assert list(members) in [row["fields"]["members"] for row in commits]
     else:
         assert node in [row["fields"]["subject"] for row in files.events if row["event"] == "change_stalled"]
+
+
+def length_of_outage(fact):
+    """Return a text such as "0.98–1.03", or None unless this is the start of an outage."""
+    match = re.search(LENGTH, fact.text)
+    return match[1] if match and "outage" in fact.text else None
 
 
 def simulate_into(folder, experiment, overrides=()):
@@ -104,15 +115,15 @@ def test_every_line_follows_from_the_files_of_a_run_with_servers(on_processes):
 @pytest.mark.conformance
 def test_node_that_a_disk_error_ends_is_listed(tmp_path):
     fault = 'faults=[{kind="disk", mode="fsync-error", target="leader", at="1s", duration="500ms"}]'
-    lines = check_every_line(simulate_into(tmp_path, "raft/crash", [fault, "expect.thresholds=[]"]))
-    assert any(line.endswith("exits unexpectedly") for line in lines)
-    assert "the disk fault ends" in lines
+    folder = simulate_into(tmp_path, "raft/crash", [fault, "expect.thresholds=[]"])
+    exits_ns = {fact.time_ns for fact in check_every_line(folder) if "exit" in fact.text}
+    assert exits_ns == {row["time"] for row in Files(folder).events if row["event"] == "exited"} != set()
 
 
 @pytest.mark.thorough
 def test_loss_of_the_network_is_listed(tmp_path):
-    lines = check_every_line(simulate_into(tmp_path, "raft-election/leader-crash", ["network.loss=0.05"]))
-    assert any(line.startswith("[network] loses") for line in lines)
+    facts = check_every_line(simulate_into(tmp_path, "raft-election/leader-crash", ["network.loss=0.05"]))
+    assert any("[network]" in fact.text for fact in facts)
 
 
 def lines_of(run):
@@ -121,8 +132,12 @@ def lines_of(run):
 
 def outage_from(run, start_ms):
     """Return the line of the outage that begins at this time, and the bounds of its length."""
-    [line] = [line for line in lines_of(run) if line.startswith(f"{start_ms} ") and "outage of " in line]
-    return line, *range_of(line.partition("outage of ")[2])
+    [fact] = [fact for fact in facts_of(run) if fact.time_ns // MS == start_ms and length_of_outage(fact)]
+    return fact.text, *range_of(length_of_outage(fact))
+
+
+def recoveries_of(run):
+    return [(fact.time_ns // MS, *fact.nodes) for fact in facts_of(run) if fact.kind == "recovery"]
 
 
 @pytest.mark.thorough
@@ -163,7 +178,7 @@ def test_without_a_rate_a_share_of_time_is_not_told_as_one_of_operations(store):
     for at_ms in range(1000, 2000, 100):
         builder.call(at_ms, 10).call(at_ms + 10, 90, "fail")
     run = store(builder, PASS)
-    assert "1000 50 % of operations succeed until 2.000 s" in lines_of(run)
+    assert any(re.fullmatch(r"1000 50 %\D+2.000 s", line) for line in lines_of(run))
     assert run.metrics.find("availability", phase="faults").value == pytest.approx(0.1)
 
 
@@ -185,14 +200,14 @@ def test_outage_that_starts_at_the_end_of_a_degraded_period_is_no_chance(store):
 def test_node_restarts_only_after_its_last_crash(store):
     builder = RunBuilder().fault(1000, 3000, targets=["n1"]).fault(1500, 2000, targets=["n1", "n2"])
     builder.recording.faults.sort(key=lambda row: row.time)
-    assert lines_of(store(builder, PASS))[2:] == ["2000 n2 restarts", "3000 n1 restarts"]
+    assert recoveries_of(store(builder, PASS)) == [(2000, "n2"), (3000, "n1")]
 
 
 @pytest.mark.parametrize(("answer", "had_two_leaders"), [("stepped_down", False), ("leader_confirmed", True)])
 def test_unreachable_leader_needs_later_confirmation(store, answer, had_two_leaders):
     builder = RunBuilder().event(1, "n3", "became_leader", term=1).event(1100, "n3", "leader_silent", term=1)
     run = store(builder.event(1220, "n1", "became_leader", term=2).event(2010, "n3", answer, term=1), PASS)
-    assert ("1100 n3 stops responding to leader polls" in lines_of(run)) != had_two_leaders
+    assert any(line.startswith("1100 n3 ") for line in lines_of(run)) != had_two_leaders
     assert any(row.value for row in run.metrics["dual-leader-time"].values) == had_two_leaders
 
 
@@ -203,8 +218,9 @@ def test_only_the_whole_report_has_all_of_many_faults(store):
         builder.fault(at_ms, at_ms + 10, targets=["n1"])
     run = store(builder, PASS)
 
-    assert report_of(run).count("n1 restarts") < MAX_FACTS
-    assert report_of(run, "--all").count("n1 restarts") == 300
+    restart = next(fact.text for fact in facts_of(run) if fact.kind == "recovery")
+    assert report_of(run).count(restart) < MAX_FACTS
+    assert report_of(run, "--all").count(restart) == 300
 
 
 def test_a_one_way_partition_of_two_nodes_has_a_direction(store):
@@ -216,8 +232,9 @@ def test_a_one_way_partition_of_two_nodes_has_a_direction(store):
 def test_a_node_with_a_head_start_resumes_before_its_fault_ends(tmp_path):
     pause = 'faults=[{ kind = "pause", target = "n1", at = "500ms", duration = "1s", head_start = "300ms" }]'
     saved = run_one(plan_of(text_of(SAMPLE[0]), overrides=[pause]), tmp_path, simulate=True)
-    lines = lines_of(read_run(saved.folder))
-    assert {"1200 n1 resumes", "1500 the isolation of n1 ends"} <= set(lines)
+    run = read_run(saved.folder)
+    assert recoveries_of(run) == [(1200, "n1")]
+    assert any(re.match(r"1500 .*\bn1\b", line) for line in lines_of(run))
 
 
 @pytest.mark.conformance
@@ -231,7 +248,7 @@ def test_without_a_rate_a_client_that_hangs_shows_as_an_outage_of_its_node(simul
         workload = {{ clients = 3, timeout = "500ms", sticky = true }}
         faults = [{{ kind = "crash", target = "n3", at = "1s", restart_after = "1s" }}]
     """)
-    [fact] = [fact for fact in facts_of(run) if "see an outage" in fact.text]
+    [fact] = [fact for fact in facts_of(run) if length_of_outage(fact)]
     assert "n3" in fact.text
-    assert 0.5 < range_of(fact.text.partition("outage of ")[2])[0] < 2
+    assert 0.5 < range_of(length_of_outage(fact))[0] < 2
     assert fact.time_ns == pytest.approx(1000 * MS, abs=20 * MS)

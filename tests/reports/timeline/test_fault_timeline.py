@@ -68,7 +68,7 @@ def test_each_step_has_one_entry_and_only_the_blamed_one_is_open(store):
     assert (
         [" open" in tag for tag in tags] == ["blamed" in text for text in texts] == [False, False, True, False, False]
     )
-    for words in ("isolates n1; meanwhile n2 crashes", "23 ok, 15 failed", "recovered within 0.40 s", "n2 is wrong"):
+    for words in ("isolates n1", "n2 crashes", "23 ok, 15 failed", "0.40 s", "n2 is wrong"):
         assert words in texts[2]
     assert "<script>|" not in page.render(run)
 
@@ -105,7 +105,7 @@ def test_lost_write_is_drawn_and_counted_in_its_step(store):
     run = store(builder, failure("durability", evidence=[{"text": "", "operations": [3, 5], "time_ns": 3605 * MS}]))
     assert [entry.lost_count for entry in fault_timeline_of(run).shown] == [0, 1]
     texts = drawn(run)
-    assert texts[texts.index("write key 0: 2") + 1] == "ok (this write is later lost)"
+    assert re.match(r"ok.*\blost", texts[texts.index("write key 0: 2") + 1])
     assert texts[-2] == "ok: value 1"
 
 
