@@ -16,7 +16,8 @@ from typer.testing import CliRunner
 from chaosctl.cli.app import app
 from chaosctl.cli.running import run_one
 from chaosctl.node.file_points import FileStep, matches
-from chaosctl.recording.event_types.runner import FileStepSeen
+from chaosctl.recording.event_types.runner import FileStepSeen, WriteTorn
+from chaosctl.recording.events import events_of
 from chaosctl.reports.details.blame import blame_of
 from chaosctl.runner.planning import load_plan
 from chaosctl.services.crash_points.chain import GRACEFUL_SHUTDOWN, CrashChain, PlannedCrash, faults_of
@@ -211,7 +212,10 @@ def test_a_second_start_shows_a_recovery_that_leaves_a_torn_record_in_the_log(tr
     if "a power cut needs" in screen:
         pytest.skip("this machine cannot cut the power of a disk")
     assert exit_code == (0 if trims else 1)
-    assert trims or 'The power cut tore a write to "log"' in screen
+    if not trims:
+        tear = events_of(latest_run().recording, WriteTorn)[0]
+        assert tear.file == "log"
+        assert f"{tear.boundary - tear.start} of {tear.end - tear.start} bytes" in screen
 
 
 def test_each_file_in_which_no_write_was_torn_is_named():
@@ -245,7 +249,7 @@ def test_explore_finds_a_bug_in_the_recovery_and_its_file_fails_again():
     exit_code, screen = chaosctl("explore", file)
     assert exit_code == 1
     assert '"truncate log" in its recovery' in screen
-    assert chaosctl("run", screen.partition("Repeat chaosctl run ")[2].split()[0])[0] == 1
+    assert chaosctl("run", re.search(r"chaosctl run (\S+)", screen)[1])[0] == 1
 
 
 @needs_filter

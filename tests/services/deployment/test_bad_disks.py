@@ -7,8 +7,13 @@ from pathlib import Path
 
 import pytest
 
+from chaosctl.analysis.facts.damaged_files import failed_final_reads, nodes_that_stayed_down
+from chaosctl.analysis.verdict.advice import error_text
 from chaosctl.cli.running import run_one
-from chaosctl.reports.details.limits import untested_notes
+from chaosctl.recording.event_types.runner import FileDamaged
+from chaosctl.recording.events import events_of
+from chaosctl.reports.details.limits import untested, untested_notes
+from chaosctl.reports.wording.fault_text import describe_damage
 from chaosctl.runner.planning import load_plan
 from chaosctl.services.process.call_filter import can_filter
 from chaosctl.support.errors import BadInput, MissingRequirement
@@ -37,13 +42,23 @@ def plan(behaviour, *faults, nodes=3, keys=""):
     return load_plan(Path("store.toml"), seed=1, overrides=[], simulate=False)
 
 
-def outcome(run_plan):
-    """Return the verdict, its reason and the notes of the report as one text."""
+def run(run_plan):
     try:
-        result = run_one(run_plan, Path("results"), simulate=False)
+        return run_one(run_plan, Path("results"), simulate=False)
     except MissingRequirement as missing:
         pytest.skip(str(missing))
-    return " ".join([f"{result.verdict.verdict}:", result.verdict.why, *untested_notes(result.recording)])
+
+
+def outcome_of(finished):
+    return f"{finished.verdict.verdict}: {finished.verdict.why}"
+
+
+def outcome(run_plan):
+    return outcome_of(run(run_plan))
+
+
+def advises_power_cut(finished):
+    return any('disk = "lose-unsynced"' in limit for limit in untested(finished.recording))
 
 
 def damage(how, target='"n2"', at="500ms", keys=""):
@@ -79,20 +94,17 @@ def test_a_full_disk_allows_an_exit_but_no_lost_write(behaviour, expected):
 )
 def test_a_power_cut_loses_what_a_failed_sync_has_left(behaviour, expected, waits_for_recovery):
     cut = damage("lose-unsynced", '"n1"', at="500ms" if waits_for_recovery else "1200ms")
-    text = outcome(
-        plan(
-            behaviour, error("fsync-error"), cut, nodes=1, keys=f"wait_for_recovery = {json.dumps(waits_for_recovery)}"
-        )
-    )
-    assert text.startswith(expected)
-    assert "was ignored" not in text
+    keys = f"wait_for_recovery = {json.dumps(waits_for_recovery)}"
+    finished = run(plan(behaviour, error("fsync-error"), cut, nodes=1, keys=keys))
+    assert outcome_of(finished).startswith(expected)
+    assert not advises_power_cut(finished)
 
 
 @pytest.mark.processes
 @pytest.mark.conformance
 @needs_filter
 def test_the_report_says_that_a_failed_sync_needs_a_power_cut():
-    assert "whether disk was ignored" in outcome(plan("ignores", error("fsync-error"), nodes=1))
+    assert advises_power_cut(run(plan("ignores", error("fsync-error"), nodes=1)))
 
 
 @pytest.mark.processes
@@ -116,19 +128,27 @@ LOSS = ("fail: durability", "fail: set-full")
 @pytest.mark.conformance
 @pytest.mark.processes
 @pytest.mark.parametrize(
-    ("how", "behaviour", "verdict", "words"),
+    ("how", "behaviour", "verdict"),
     [
-        ("flip", "ignores", LOSS, "n2's file log has a bit flipped at offset"),
-        ("truncate", "exits", "pass", "n2 stayed down, which is allowed: fatal: the log cannot be trusted"),
-        ("remove", "ignores", LOSS, "n2's file log is removed"),
-        ("flip", "refuses", "pass", "n2 did not serve every final read"),
-        ("flip", "spreads", "fail: progress: n1, n3 remained unavailable", ""),
+        ("flip", "ignores", LOSS),
+        ("truncate", "exits", "pass"),
+        ("remove", "ignores", LOSS),
+        ("flip", "refuses", "pass"),
+        ("flip", "spreads", "fail: progress: n1, n3 remained unavailable"),
     ],
 )
-def test_only_a_damaged_node_may_stay_down_and_none_may_be_wrong(how, behaviour, verdict, words):
-    text = outcome(plan(behaviour, damage(how), keys="wait_for_recovery = true"))
-    assert text.startswith(verdict)
-    assert words in text
+def test_only_a_damaged_node_may_stay_down_and_none_may_be_wrong(how, behaviour, verdict):
+    finished = run(plan(behaviour, damage(how), keys="wait_for_recovery = true"))
+    assert outcome_of(finished).startswith(verdict)
+    [event] = events_of(finished.recording, FileDamaged)
+    assert (event.node, event.file, event.how) == ("n2", "log", how)
+
+    [note] = [note for note in untested_notes(finished.recording) if describe_damage(event) in note]
+    if behaviour == "exits":
+        assert nodes_that_stayed_down(finished.recording) == {"n2"}
+        assert "fatal: the log cannot be trusted" in note
+    if behaviour == "refuses":
+        assert error_text(failed_final_reads(finished.recording, "n2")[-1]) in note
 
 
 @pytest.mark.processes

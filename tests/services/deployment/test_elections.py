@@ -108,13 +108,14 @@ def test_a_slow_election_is_awaited_and_measured(run_lock_holders):
     [
         ("always", 'success = { cluster = { head = "{name}" } }', "all running members recognized n1"),
         ("forgets", 'same = ["me", "cluster.head"]', "n2: n1, n3: none"),
-        ("never", 'success = { "cluster.head" = "{name}" }', "Not applicable: leader-agreement"),
+        ("never", 'success = { "cluster.head" = "{name}" }', "leader-agreement"),
     ],
 )
 def test_followers_that_name_their_leader_must_do_so_in_the_end(tmp_path, rule, comparison, outcome):
     file = write_followers(tmp_path, rule, comparison)
     result = run_one(load_plan(file, seed=1, overrides=[], simulate=False), tmp_path, simulate=False)
     check = result.verdict.checks.get("leader-agreement")
+    assert (check is None) == (rule == "never")
     assert outcome in (check.why if check else " ".join(untested_notes(result.recording)))
     assert (result.verdict.verdict == "pass") == (rule != "forgets")
 

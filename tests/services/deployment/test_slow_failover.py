@@ -1,6 +1,5 @@
 """The default plan outlasts a failover without a `leader` request. The service is slow_failover.py."""
 
-import re
 import sys
 from pathlib import Path
 
@@ -10,6 +9,8 @@ from chaosctl.analysis.facts.phases import Phases
 from chaosctl.cli.running import run_one
 from chaosctl.experiment.toml.dump import as_written
 from chaosctl.experiment.values import toml_text
+from chaosctl.recording.event_types.runner import FailoverAwaited
+from chaosctl.recording.events import events_of
 from chaosctl.reports.details.limits import untested_notes
 from chaosctl.runner.planning import load_plan
 from chaosctl.support.units import NS_PER_S
@@ -45,8 +46,9 @@ def lengths_s(finished):
     return {each.row.name: (each.end_ns - each.start_ns) / NS_PER_S for each in Phases.of(finished.recording).faults}
 
 
-def notes_of(finished):
-    return " ".join(untested_notes(finished.recording))
+def waits_of(finished):
+    """Return for each fault that was extended whether the other nodes served in the end."""
+    return {wait.fault: wait.has_served for wait in events_of(finished.recording, FailoverAwaited)}
 
 
 def test_an_isolation_and_a_crash_outlast_the_failover_although_the_primary_has_moved():
@@ -55,16 +57,17 @@ def test_an_isolation_and_a_crash_outlast_the_failover_although_the_primary_has_
         name for name, length in lengths_s(finished).items() if length > 5
     }
     assert Path("primary").read_text() == "n1"
-    assert "still failed" not in notes_of(finished)
+    assert all(waits_of(finished).values())
 
 
 def test_a_wait_in_vain_fails_nothing():
     finished = run(NEVER_S, "recovery_timeout=5s")
     assert lengths_s(finished)["isolate-n1"] > 5 < lengths_s(finished)["crash-n1-before-replication"]
-    assert re.search(r"isolate-n1 to \S+ s, but", notes_of(finished))
+    assert not waits_of(finished)["isolate-n1"]
+    assert any("isolate-n1" in note and "recovery_timeout" in note for note in untested_notes(finished.recording))
 
 
 @pytest.mark.parametrize(("failover_s", "overrides"), [(1, []), (NEVER_S, ["expect.promise=no-failover"])])
 def test_a_quick_failover_and_the_promise_cost_no_wait(failover_s, overrides):
     finished = run(failover_s, *overrides)
-    assert "through the other nodes" not in notes_of(finished) or skip_at_end(finished.verdict.disturbance)
+    assert not waits_of(finished) or skip_at_end(finished.verdict.disturbance)

@@ -53,7 +53,8 @@ def test_a_healthy_pair_serves_every_operation(tmp_path, patient_pair):
 def test_the_report_names_refused_if_the_file_lacks_it(tmp_path, patient_pair):
     result = run("asynchronous", tmp_path, *patient_pair, "system.service.operations.write.refused=[]")
     [hint] = undeclared_status_hints(result.recording)
-    assert "add refused = [503] to the request (write)" in hint
+    assert "refused = [503]" in hint
+    assert "(write)" in hint
     assert result.metrics.find("availability", f="read").value == 1
 
 

@@ -98,7 +98,6 @@ def test_errors_before_the_first_fault_are_told_with_their_status_and_log():
     for text in reports(stored):
         assert "KeyError" in text
         assert "status 500" in text
-        assert "without a fault" in text
     assert {row.error[0] for row in stored.recording.operations if row.status == 500} == {"indeterminate"}
 
     # Without the threshold, only a baseline would notice these errors.
