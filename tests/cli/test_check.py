@@ -423,7 +423,7 @@ def test_cycle_appears_in_svg_and_json(check, tmp_path):
     assert code == FAIL
     cycle = json.loads(output)["checks"]["serializable"]["cycle"]
     assert (cycle["name"], [step["kind"] for step in cycle["steps"]]) == ("G2-item", ["rw", "rw"])
-    assert "and back: rw: T2 read key 1 as []" in (tmp_path / "why.svg").read_text()
+    assert all(step["why"] in (tmp_path / "why.svg").read_text() for step in cycle["steps"])
 
 
 @pytest.mark.rows(quick=3)

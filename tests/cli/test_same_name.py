@@ -26,9 +26,14 @@ def write(path, text):
     return path
 
 
-def index_title():
+def index_counts():
+    """Return how many results the index lists as unexpected, and how many it lists in all."""
     chaosctl("report", "--html")
-    return re.search(r"<h1>Results: (.*)</h1>", Path("results/index.html").read_text(encoding="utf-8"))[1]
+    page = Path("results/index.html").read_text(encoding="utf-8")
+    signs = re.findall(r"([✓✗]) [A-Z]{4}", re.sub(r"<[^>]*>", "", page))
+    title = re.search(r"<h1>(.*)</h1>", page)[1]
+    assert f"{signs.count('✗') or len(signs)} of {len(signs)}" in title
+    return signs.count("✗"), len(signs)
 
 
 @pytest.mark.thorough
@@ -38,10 +43,10 @@ def test_every_report_shows_the_failure_of_the_earlier_file(in_one_command):
     for names in [files] if in_one_command else [files[:1], files[1:]]:
         chaosctl("run", "--simulate", *names)
 
-    assert index_title() == "1 of 2 not as expected"
+    assert index_counts() == (1, 2)
     for named in ([], ["ask"]):
         is_shown_in_full = in_one_command and not named
-        failure = "FAIL  ask" if is_shown_in_full else "! ask (bad/ask.toml --simulate) was not as expected"
+        failure = "FAIL  ask" if is_shown_in_full else "! ask (bad/ask.toml --simulate)"
         assert failure in chaosctl("report", *named).stdout
         assert "FAIL: ask (bad/ask.toml --simulate)" in chaosctl("report", "--markdown", *named).stdout
         documents = [json.loads(line) for line in chaosctl("report", "--json", "--all", *named).stdout.splitlines()]
@@ -53,7 +58,7 @@ def test_every_report_shows_the_failure_of_the_earlier_file(in_one_command):
     assert failures == {"ask (bad/ask.toml --simulate)": True, "ask (good/ask.toml --simulate)": False}
 
     chaosctl("run", "--simulate", write("bad/ask.toml", UNNAMED))
-    assert index_title() == "2 of 2 as expected"
+    assert index_counts() == (0, 2)
 
 
 @pytest.mark.thorough
@@ -62,11 +67,11 @@ def test_other_options_do_not_replace_a_failure():
     chaosctl("run", "--simulate", file, "--set", SET_TOO_SLOW)
     chaosctl("run", "--simulate", file)
 
-    assert index_title() == "1 of 2 not as expected"
+    assert index_counts() == (1, 2)
     report = chaosctl("report", "--json", "--all")
     assert json.loads(report.stdout)["verdict"]["verdict"] == "pass"
     assert "--set expect.thresholds" in report.stderr
-    assert "not as expected" not in chaosctl("report", str(Path("results/ask/latest").resolve())).output
+    assert "--set expect.thresholds" not in chaosctl("report", str(Path("results/ask/latest").resolve())).output
 
 
 @pytest.mark.thorough
@@ -74,10 +79,10 @@ def test_a_sweep_does_not_replace_that_of_another_file():
     files = [write("bad.toml", SHORT_PAXOS + TOO_SLOW), write("good.toml", SHORT_PAXOS)]
     chaosctl("sweep", "--seeds", "1", "--workers", "1", *files)
     chaosctl("run", "--simulate", "good.toml")  # It replaces the run that the failed sweep has recorded.
-    assert index_title() == "1 of 3 not as expected"
+    assert index_counts() == (1, 3)
 
     chaosctl("sweep", "--seeds", "1", "--workers", "1", write("bad.toml", SHORT_PAXOS))
-    assert index_title() == "3 of 3 as expected"
+    assert index_counts() == (0, 3)
 
 
 @pytest.mark.rows(quick=2)

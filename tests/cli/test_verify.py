@@ -11,7 +11,9 @@ from pathlib import Path
 import pytest
 
 from chaosctl.recording.files.search_documents import Step
-from chaosctl.recording.files.stored_run import read_steps
+from chaosctl.recording.files.stored_run import read_run, read_steps
+from chaosctl.reports.sequence.counterexample import CAPTION
+from chaosctl.reports.timeline.facts import facts_of
 from chaosctl.runner.planning import load_plan
 from chaosctl.search.verify.counterexample import write_run
 from chaosctl.search.verify.scope import BoundedSystem
@@ -20,6 +22,7 @@ from tests.cli.commands import run_chaosctl, stdout_of
 from tests.cli.json_schema import schema_errors
 from tests.conftest import HANG_TIMEOUT_S
 from tests.logs import renew_digests
+from tests.reports.printed import unwrapped
 
 EXAMPLES = shlex.quote(str(Path(__file__).parents[2] / "examples"))
 
@@ -77,13 +80,14 @@ def test_counterexample_is_a_run_without_metrics():
     assert f"../{run.name}/report.html" in Path("results/tcc/verify/verify.html").read_text()
     checked = json.loads(stdout_of(f"check {run} --write --json", ExitCode.REGRESSED))
     assert (checked["metrics"], checked["availability"]) == ({}, [])
+    assert facts_of(read_run(run)) == []
     assert "byte for byte" in stdout_of(f"replay {run}")
     stdout_of("report --junit junit.xml --html")
     assert "<failure" in Path("junit.xml").read_text()
     page = re.sub(r"(?s)<(style|script)>.*?</\1>", "", (run / "report.html").read_text())
     for report in (stdout_of("report --all"), stdout_of("report --markdown"), page):
-        assert "Every step is shown" in report
-        assert not re.search("(?i)availability|timeline|seed|no fault starts", report)
+        assert CAPTION in unwrapped(report)
+        assert not re.search("(?i)availability|timeline|seed", report)
     for name in (run, run / "experiment.toml"):
         with pytest.raises(BadInput, match="already minimized this run"):
             stdout_of(f"shrink {name}")
@@ -112,7 +116,7 @@ def test_report_draws_every_step_and_no_lost_message():
 
     assert len(re.findall("[◄►]", report)) == 72
     assert report.count("(duplicate)") == 69
-    assert re.search("(?s)wakes from a timer.*begins a slow fsync.*finishes its slow fsync.*crash.*restart", report)
+    assert re.search("(?s)timer.*begin.*fsync.*finish.*fsync.*crash.*restart", report)
 
 
 @pytest.mark.thorough

@@ -17,6 +17,7 @@ from typer.testing import CliRunner
 import chaosctl
 from chaosctl.cli.app import app
 from chaosctl.recording.files.stored_run import read_run
+from chaosctl.reports.details.limits import untested
 from chaosctl.reports.screen.notes import notes_of
 from chaosctl.runner.run import run_in_simulation
 from chaosctl.support.errors import BadInput
@@ -165,9 +166,9 @@ CRASH = '{ kind = "crash", target = "n2", at = "2s", %s }'
     [
         (file_of("raft-election", CRASH % 'duration = "1s"', latency_ms=10), ""),
         (file_of("single", CRASH % 'disk = "keep"'), ""),
-        (file_of("raft-election", latency_ms=11), "timeouts 2 times.*20/s.*22 ms"),
+        (file_of("raft-election", latency_ms=11), r"\b2 times.*20/s.*22 ms"),
         (file_of("raft-election", rest="network.timeout_factor = 2\nworkload.rate = 20"), ""),
-        (file_of("single", latency_ms=200, rest="workload.rate = 20"), "client timeout 4 s.*400 ms"),
+        (file_of("single", latency_ms=200, rest="workload.rate = 20"), "timeout.* 4 s.*400 ms"),
         (file_of("single", CRASH % 'restart_after = "1h"', rest=REGIONS % 4), '20/s.*"crash".* 3 s'),
         (file_of("paxos", CRASH % 'duration = "1s"'), "proposals.* 2 s"),
         (file_of("paxos", CRASH % 'duration = "1s"', rest='workload.options.start = "2s"'), ""),
@@ -181,34 +182,30 @@ def test_one_note_names_what_was_adapted(text, adapted):
 
 # The two questions of Paxos.
 
-OPEN, CHOSEN = "deciding under faults", "a fault after the decision"
 MAJORITY = '{ kind = "crash", target = "majority", at = "1s", duration = "200ms", disk = "%s" }'
 
 
+def untested_question(text):
+    invoke(text)
+    return next(untested(read_run(Path("results/e/latest")).recording)).partition(":")[0]
+
+
+@pytest.fixture
+def questions():
+    """Return what is untested after a crash during the decision, and after one that follows it."""
+    crash = '{ kind = "crash", target = "n2", when = { message = "%s" }, duration = "1s" }'
+    texts = [file_of("paxos", crash % each, rest='workload.options.start = "0s"') for each in ("promise", "propose_ok")]
+    return [untested_question(text) for text in texts]
+
+
 @pytest.mark.thorough
-@pytest.mark.parametrize(
-    ("disk", "tested", "other"), [("keep", OPEN, CHOSEN), ("wipe", CHOSEN, OPEN), ("lose-tail", CHOSEN, OPEN)]
-)
-def test_paxos_names_the_untested_question_and_the_line_that_asks_it(disk, tested, other):
+@pytest.mark.parametrize(("disk", "hits_decision"), [("keep", True), ("wipe", False), ("lose-tail", False)])
+def test_paxos_names_the_untested_question_and_the_line_that_asks_it(questions, disk, hits_decision):
     text = file_of("paxos", MAJORITY % disk)
-    notes = " ".join(chain(*notes_of_run(text).values()))
-    assert f"{other}: " in notes
-    [line] = advised_lines(notes)
-    assert f"{tested}: " in " ".join(chain(*notes_of_run(text + line).values()))
-
-
-@pytest.mark.thorough
-@pytest.mark.parametrize(
-    ("keys", "start", "untested"),
-    [
-        ('at = "1s", duration = "1s"', "2500ms", 'a decision during "crash"'),
-        ('when = { message = "promise" }, duration = "1s"', "0s", CHOSEN),
-        ('when = { message = "propose_ok" }, duration = "1s"', "0s", OPEN),
-    ],
-)
-def test_the_question_follows_from_the_run(keys, start, untested):
-    text = file_of("paxos", f'{{ kind = "crash", target = "n2", {keys} }}', rest=f'workload.options.start = "{start}"')
-    assert notes_of_run(text)["Untested"][0].startswith(untested)
+    [line] = advised_lines(" ".join(chain(*notes_of_run(text).values())))
+    before, after = untested_question(text), untested_question(text + line)
+    assert before != after
+    assert questions == ([before, after] if hits_decision else [after, before])
 
 
 @pytest.mark.thorough

@@ -37,7 +37,7 @@ def test_only_requests_in_flight_show_whether_a_program_drains(in_flight, finish
     run.call(5000, 1, "fail:connection-refused")  # After the restart.
     (drain,) = drains_of(run.recording)
     assert refused_connection_count(run.recording, drain) == 2
-    assert any(limit.startswith("draining") for limit in untested(run.recording)) == (dropped is None)
+    assert len(list(untested(run.recording))) == (dropped is None)
     measured = run.metric("dropped-requests")
     assert (measured.value if measured else None) == dropped
 

@@ -4,6 +4,7 @@ import re
 
 import pytest
 
+from chaosctl.analysis.facts.handovers import failed_handovers
 from chaosctl.reports.details.failed_requests import costly_default, reasons_by_phase
 from chaosctl.reports.timeline.facts import facts_of
 from chaosctl.reports.timeline.shown_outages import faults_behind_downtime
@@ -31,7 +32,8 @@ def experiment(system, *faults, duration="2s"):
 )
 def test_only_a_failed_handover_is_reported(simulated, fault, has_failed):
     run = simulated(experiment('pattern = "raft", nodes = 3', N1_STANDS, N3_STANDS, fault))
-    assert any("transfer" in fact.text for fact in facts_of(run)) == has_failed
+    times_ns = {handover.time_ns for handover in failed_handovers(run.recording)}
+    assert any(fact.time_ns in times_ns and "n3" in fact.text for fact in facts_of(run)) == has_failed
 
 
 @pytest.mark.parametrize("system", ['"primary-backup"', '"leader-workers", options.failover = "manual"'])
@@ -86,5 +88,5 @@ def test_a_role_that_stops_every_node_is_pointed_out_and_the_advice_stops_one(si
         )
 
     report = unwrapped(report_of(run_with(f'target = "{role}"'), "--all"))
-    run = run_with(re.search(r"write (target = {.*?})", report)[1])
+    run = run_with(re.search(r"(target = {.*?})", report)[1])
     assert len(run.recording.faults[0].targets) == 1

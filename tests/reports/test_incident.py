@@ -74,7 +74,8 @@ def test_a_rejected_command_is_reported_with_its_reason(simulated):
 @pytest.mark.thorough
 def test_a_partial_commit_that_was_visible_for_a_while_is_ruled_out_only_at_the_end(simulated):
     run = simulated(experiment('pattern = "outbox"', more=TWO_TRANSFERS))
-    assert ruled_out_anomalies(run)[0].endswith(" at the end")
+    atomic = simulated(experiment('pattern = "two-phase-commit"', more=TWO_TRANSFERS))
+    assert ruled_out_anomalies(run)[0].startswith(f"{ruled_out_anomalies(atomic)[0]} ")
 
 
 @pytest.mark.parametrize("kind", FAULTS)

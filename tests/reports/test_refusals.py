@@ -16,5 +16,6 @@ def test_the_requests_of_a_scenario_get_no_hint_but_an_operation_beside_them_doe
 
     [hint] = undeclared_status_hints(recording)
 
-    assert hint.startswith("10 of 10 pay operations returned status 503.")
-    assert "add refused = [503] to the request (pay)." in hint
+    assert "10 of 10 pay" in hint
+    assert "refused = [503]" in hint
+    assert "browse" not in hint

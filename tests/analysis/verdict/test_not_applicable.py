@@ -24,7 +24,7 @@ def test_a_minority_without_clients_is_not_applicable(simulate):
     run = simulate(LEASE, 3, [isolate("n3", "2s")])
     assert run.verdict == "pass", run.why
     assert "no-minority-progress" not in run.finished.verdict.checks
-    assert "Not applicable: no-minority-progress" in " ".join(untested_notes(run.finished.recording))
+    assert "no-minority-progress" in " ".join(untested_notes(run.finished.recording))
 
 
 def test_a_check_that_the_file_names_is_never_skipped(simulate):

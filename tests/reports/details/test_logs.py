@@ -44,7 +44,8 @@ def test_a_rare_line_outranks_retries_and_lines_from_before_the_faults(store):
     retries = [(at_ms, "n3", text.upper()) for text in words for at_ms in range(3100, 3900, 100)]
     [quotes] = quotes_of(logged(store, [*banners, *retries, CAUSE]))
     assert quotes.ranked[0].text == CAUSE[2]
-    assert "4 of 11 unusual lines" in quotes.heading()
+    assert (len(quotes.ranked), quotes.total) == (4, 11)
+    assert "4 of 11" in quotes.heading()
 
 
 def test_a_burst_of_lines_does_not_take_all_quotes(store):

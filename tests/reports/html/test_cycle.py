@@ -38,7 +38,7 @@ def test_draws_boxes_and_labelled_edges():
     assert title.startswith("G2-item: write skew")
     assert first_box == 'T1  process 1: "y" = [], "x" += 1'
     assert first_edge == 'rw: T1 read key "y" as [], without the 1 that T2 appended'
-    assert back_edge == 'and back: rw: T2 read key "x" as [], without the 1 that T1 appended'
+    assert back_edge.endswith('rw: T2 read key "x" as [], without the 1 that T1 appended')
 
 
 @pytest.mark.rows(quick=7)

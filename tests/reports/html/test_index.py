@@ -126,8 +126,8 @@ def test_damage_is_listed_and_foreign_folders_are_ignored():
     (RESULTS / "link").symlink_to("b")
     assert chaosctl("report", "--html").exit_code == 0
 
-    beginnings = ["! CANNOT BE READ <img>", "! CANNOT BE READ a", "✓ PASS b"]
-    assert all(words(entry).startswith(each) for entry, each in zip(index(), beginnings, strict=True))
+    signs_and_names = [re.match(r"(.) [A-Z ]+ (\S+)", words(entry)).groups() for entry in index()]
+    assert signs_and_names == [("!", "<img>"), ("!", "a"), ("✓", "b")]
     assert "<img>" not in "".join(index())
 
 
@@ -136,7 +136,8 @@ def test_an_earlier_pass_does_not_hide_that_an_experiment_could_not_run():
     chaosctl("run", "--simulate", experiment("a"))
     chaosctl("run", "--simulate", experiment("a", "nonsense = 1\n"))
     chaosctl("report", "--html")
-    assert "COULD NOT RUN" in words(index()[0])
+    assert words(index()[0]).startswith("! ")
+    assert "nonsense" in words(index()[0])
 
 
 @pytest.mark.thorough

@@ -44,7 +44,7 @@ def test_fault_spans_its_rows():
 
 
 def test_legend_lists_valid_answers():
-    assert any(line.endswith('could have returned "new" or "late".') for line in picture_violation(stale_read()).legend)
+    assert any('"new" or "late"' in line for line in picture_violation(stale_read()).legend)
 
 
 def test_values_are_escaped():

@@ -82,7 +82,7 @@ def test_a_users_pattern_gets_causes_milestones_and_cells(tmp_path, simulate):
 
     told = [row for row in run.recording.events if row.event == "told"]
     words = f"n2 is told by {told[0].fields['by']}"
-    assert (told[0].time, f"{words} (first of {len(told)} times)") in timeline(run)
+    assert re.match(rf"{words}\D+{len(told)}\b", dict(timeline(run))[told[0].time])
     assert words in rows_as_text(run)
     change = states_at(run.recording, {told[0].time}, {"n2"}, set()).changes[0]
     assert (change.column, change.value) == ("teller", told[0].fields["by"])
@@ -108,7 +108,8 @@ def test_timeline_diagram_and_metric_show_the_ballot_that_chose_the_value(simula
         if len(acceptors[ballot]) == 3:
             break
     nodes = ", ".join(sorted(acceptors[ballot]))
-    assert (row.time, f"ballot {ballot} chooses value {row.fields['value']} (accepted by {nodes})") in timeline(run)
+    values = rf"{ballot}\D+{row.fields['value']}\D+{nodes}\)"
+    assert any(time == row.time and re.search(values, text) for time, text in timeline(run))
     drawn = re.findall(rf"(\S+) accepts {ballot}", " ".join(rows_as_text(run)))
     assert acceptors[ballot] <= set(",".join(drawn).split(","))
     assert overall_value(run, "time-to-consensus").value == (row.time - run.recording.operations[0].time) / 1e9

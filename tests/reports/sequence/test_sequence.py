@@ -26,7 +26,7 @@ FIGURES = {
         "n1>n2,n3 prepare",
         "n2,n3>n1 vote yes",
         "n1>n2 commit$",
-        'n1 crash after sending "commit"; not fsynced: commit/',
+        'n1 crash after.*"commit".* commit/',
         "n2 commits",
         r"n3>!n1 query the decision \(\d times\)",
         "n1 restart",
@@ -57,8 +57,8 @@ FIGURES = {
     "paxos/promise-unsynced": [
         r"n1>n2 accept 1.n1, value 1 \(delayed\)",
         "n2>n3 promise 1.n3",
-        'n2 crash after sending "promise"; not fsynced: promised',
-        r"n1>n2 accept 1.n1, value 1 \(arrives late\)",
+        'n2 crash after.*"promise".* promised',
+        r"n1>n2 accept 1.n1, value 1 \(.*late",
         "n1 sees value 1 chosen",
         "n3 sees value 2 chosen",
     ],
@@ -104,9 +104,9 @@ FIGURES = {
     "txn-store/lost-update": [
         "client>n2 read key 0, append 1 to key 0",
         "client>n3 read key 0, append 2 to key 0",
-        "n2>client ok: key 0 is empty",
-        "n3>client ok: key 0 is empty",
-        r"n1>client ok: key 0 is \[2\]",
+        r"n2>client ok: key 0\D*$",
+        r"n3>client ok: key 0\D*$",
+        r"n1>client ok: key 0\D*\[2\]",
         "durability: ",
     ],
     "raft/old-term-commit": [
@@ -176,7 +176,7 @@ def test_diagram_has_the_rows_of_the_textbook_figure(shipped, name):
 def test_diagram_follows_one_of_many_transactions(simulated):
     lines = rows_as_text(simulated("two-phase-commit/coordinator-crash"))
     assert sum(line.startswith("client>") for line in lines) == 1
-    assert any('crash before its fsync at "decision"; not fsynced: commit/' in line for line in lines)
+    assert any(re.match('n1 crash before.*"decision".* commit/', line) for line in lines)
     assert lines[-1].endswith(" aborts")
 
 
@@ -248,12 +248,11 @@ faults = [{{ kind = "crash", target = "n1", restart_after = "500ms", {when} }}]
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize(
-    ("end", "words"), [("", "n1 restart (by chaosctl: end of experiment)"), ('restart_after = "500ms", ', "n1 restart")]
-)
-def test_restart_is_ours_unless_the_file_has_it(simulated, end, words):
+@pytest.mark.parametrize(("end", "is_ours"), [("", True), ('restart_after = "500ms", ', False)])
+def test_restart_is_ours_unless_the_file_has_it(simulated, end, is_ours):
     text = CRASH.format(pattern="primary-backup", when='at = "1s"').replace('restart_after = "500ms", ', end)
-    assert words in rows_as_text(simulated(text))
+    [restart] = [line for line in rows_as_text(simulated(text)) if line.startswith("n1 restart")]
+    assert ("chaosctl" in restart) == is_ours
 
 
 @pytest.mark.thorough

@@ -13,12 +13,13 @@ from chaosctl.cli.app import app
 from chaosctl.recording.files.stored_run import StoredGenerated, read_run
 from chaosctl.reports.sequence.of_run import trace_of
 from chaosctl.reports.sequence.steps import Arrow
-from chaosctl.reports.sequence.trace import MAX_ROWS, step_sentence
+from chaosctl.reports.sequence.trace import CAPTION, MAX_ROWS, step_sentence
 from chaosctl.runner.run import run_in_simulation
 from chaosctl.search.shrink import Budget, shrink
 from tests.conftest import EXPERIMENTS, plan_of, text_of
 from tests.mutants.mutant import installed
 from tests.mutants.table import MUTANTS
+from tests.reports.printed import unwrapped
 
 BROKEN = [name for name in EXPERIMENTS if "\nbroken = " in text_of(name)]
 
@@ -78,7 +79,8 @@ def test_the_audits_show_exactly_the_accounts_that_have_changed():
 @pytest.mark.thorough
 def test_shrink_ends_with_a_trace_without_the_work_for_the_healthy_load():
     output = chaosctl(["shrink", str(EXPERIMENTS["tcc/accepts-late-try"])]).output
-    trace = " ".join(output[output.index("chaosctl report") : output.index("marks evidence")].split())
+    trace, caption, _ = unwrapped(output[output.index("chaosctl report") :]).partition(CAPTION)
+    assert caption
     assert trace.index(": cancel gid=") < trace.index("the handler resumes") < trace.rindex("completes Try")
     assert len({word for word in trace.split() if word.startswith("gid=")}) == 1
 
@@ -97,7 +99,8 @@ def test_each_arrow_was_sent_with_its_numbers_and_in_that_order(shipped):
 
     sent = [row for row in run.recording.messages() if row.status == "sent"]
     for step in trace.steps:
-        if isinstance(step, Arrow) and "client" not in step.lifelines and "sent at" not in step.remark:
+        # The second arrow of a late message stands at its arrival, and has the time of sending in its remark.
+        if isinstance(step, Arrow) and "client" not in step.lifelines and not re.search(r"\d s", step.remark):
             for sender in step.senders:
                 instants = {(sender, step.time_ns), *step.joined_ns}
                 rows = [row for row in sent if row.process == sender and (sender, row.time) in instants]

@@ -15,6 +15,7 @@ from typer.testing import CliRunner
 from chaosctl.cli.app import app
 from chaosctl.recording.files.search_documents import BaselineComparison
 from chaosctl.recording.files.verdict_document import CheckResult, Verdict, VerdictDocument
+from chaosctl.reports.wording.numbers import value_text
 from chaosctl.runner.run import run_in_simulation
 from chaosctl.runner.runtimes.cpu_probe import CpuSpeed
 from chaosctl.runner.subjects.pattern import PatternSubject
@@ -22,6 +23,7 @@ from chaosctl.search.baselines.real import RUN_COUNT, WITHOUT_FAULTS, BaselineRu
 from chaosctl.search.baselines.real_regressions import judge, needs_more_runs, sensitivity_of, why_unusable
 from chaosctl.search.statistics import rank_sum_p_value
 from tests.cli.ci_results import is_red
+from tests.reports.printed import latest_run, unwrapped
 
 JOBS = 40
 
@@ -230,8 +232,11 @@ def test_a_job_repeats_only_a_run_that_looks_worse(chaosctl):
     assert [loss["key"]["operation"] for loss in losses[-2:]] == ["read", "write"]
     assert [loss["value"] for loss in losses[:4]] == pytest.approx([0.3, 0.3, 0, 0], abs=0.08)
 
-    assert "can detect about" in chaosctl("--baseline", [SAME], exit_code=0)
-    assert "Downtime rose" in chaosctl("--baseline", [SLOWER] * RUN_COUNT, exit_code=1)
+    output = chaosctl("--baseline", [SAME], exit_code=0)
+    assert value_text(latest_run().baseline.sensitivity.downtime_s, "s") in unwrapped(output)
+    chaosctl("--baseline", [SLOWER] * RUN_COUNT, exit_code=1)
+    worst = latest_run().baseline.changes[0]
+    assert (worst.what, worst.is_worse) == ("downtime", True)
     assert "? workload.rate" in chaosctl("--baseline --set workload.rate=50", [SAME], exit_code=4)
 
     assert "--save-baseline" not in chaosctl("--baseline", [SLOWER, FAILING], exit_code=1)

@@ -122,7 +122,8 @@ def test_a_rare_loss_is_not_hidden_by_the_median():
     rare = [*column_of(9, lost_writes__all=0), make_result(9, "fail", lost_writes__all=5)]
     screen = screen_of(column_of(lost_writes__all=0), rare)
     assert screen.answer.startswith("column-1")
-    assert screen.table.rows == [["lost-writes", "0", "0, at worst 5"]]
+    [(name, *cells)] = screen.table.rows
+    assert (name, [re.findall(r"\d+", cell) for cell in cells]) == ("lost-writes", [["0"], ["0", "5"]])
 
 
 def test_a_failure_is_named_although_other_variants_differ_more():
