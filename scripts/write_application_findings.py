@@ -13,13 +13,20 @@ import subprocess
 import sys
 import tomllib
 from collections.abc import Iterator
+from itertools import islice
 from pathlib import Path
 from typing import Any
 
 import msgspec
 from write_findings import ROOT, repeat_all, write
 
+from chaosctl.analysis.verdict.blame import action_behind
+from chaosctl.faults.node_faults import Operator
+from chaosctl.recording.files.stored_run import StoredRun, read_run
+from chaosctl.reports.details.anomalies import failed_checks
+from chaosctl.reports.details.blame import blame_of
 from chaosctl.services.process.programs import find_program, program_version
+from chaosctl.support.errors import ExitCode
 from chaosctl.support.text import safe_name
 
 FOLDER = ROOT / "examples" / "findings"
@@ -31,7 +38,9 @@ class Finding(msgspec.Struct, forbid_unknown_fields=True):
     """A table of findings.toml. It names its packages for one of the three installers."""
 
     command: list[str]
-    shows: str
+    shows: str = ""
+    violates: str = ""
+    after: str = ""
     pip: list[str] = []
     npm: list[str] = []
     conda: list[str] = []
@@ -71,50 +80,62 @@ def findings() -> dict[str, Finding]:
 def repeat(name: str, finding: Finding) -> list[str] | None:
     """Run a finding and its control. Return its table row, or None if either ended unexpectedly."""
     packages = finding.pip or finding.npm or finding.conda
-    found = []
+    found: list[str] = []
     for _ in range(finding.tries):
-        verdict, sentences = _run(name, finding, packages)
-        found += [sentence for sentence in sentences if verdict == "fail" and finding.shows in sentence][:1]
+        if report := _run(name, finding, packages, ExitCode.REGRESSED):
+            found += islice(_descriptions(finding, report), 1)
     if not found:
         return None
     shown = found[0] + f" Found in {len(found)} of {finding.tries} searches." * (finding.tries > 1)
     control = "none"
     if finding.control:
-        if _run(name, finding, finding.control)[0] != "pass":
+        if not _run(name, finding, finding.control, ExitCode.PASSED):
             return None
         control = f"`{finding.control[0]}`: pass"
     elif program := finding.installed_control:
-        if _run(name, finding, [])[0] != "pass":
+        if not _run(name, finding, [], ExitCode.PASSED):
             return None
         control = f"`{program}` {program_version(find_program(program), '--version')}: pass"
     source = f"[{'#'.join(finding.source.split('/')[-3::2])}]({finding.source})" if finding.source else "none known"
     return [f"`{name}`", f"`{packages[0]}`", shown.replace("*", "\\*"), control, source]
 
 
-def _run(name: str, finding: Finding, packages: list[str]) -> tuple[str, list[str]]:
-    """Return the verdict on one version, and all sentences that explain it. No `packages` means the installed one."""
+def _run(name: str, finding: Finding, packages: list[str], expected: ExitCode) -> dict[str, Any] | None:
+    """Return the JSON result of one version, or None if it ends otherwise. No `packages` means the installed one."""
     print(f"{name}, {packages[0] if packages else 'as installed'} ...", end=" ", file=sys.stderr, flush=True)
     command = [sys.executable, "-m", "chaosctl", *finding.command, "--json", str(FOLDER / name / f"{name}.toml")]
     environment = finding.install(packages) if packages else None
     result = subprocess.run(command, cwd=ROOT, env=environment, check=False, capture_output=True, text=True)
     if not result.stdout:
         print(result.stderr.strip(), file=sys.stderr)
-        return "error", []
+        return None
     report: dict[str, Any] = json.loads(result.stdout)
-    if "groups" in report:  # The search of a service.
-        why = report["answer"]
-        if any(finding.shows in _whole_report(group["run"]) for group in report["groups"]):
-            why += f" The report shows `{finding.shows}`."
-        report |= {"verdict": {0: "pass", 1: "fail"}.get(report["exit_code"], "unknown"), "why": why}
-    print(f"{report['verdict']}: {report['why']}", file=sys.stderr)
-    details = [sentence for each in report.get("findings", ()) for sentence in _sentences(each)]
-    return report["verdict"], [*details, report["why"]]
+    print(f"exit code {result.returncode}: {report.get('answer') or report['why']}", file=sys.stderr)
+    return report if result.returncode == expected else None
 
 
-def _whole_report(run: str) -> str:
-    """Return the report of a run without its line breaks."""
-    command = [sys.executable, "-m", "chaosctl", "report", "--all", run]
-    return " ".join(subprocess.check_output(command, cwd=ROOT, text=True).split())
+def _descriptions(finding: Finding, report: dict[str, Any]) -> Iterator[str]:
+    """Yield what a result says about this bug, which is nothing if it has failed for another reason."""
+    if finding.shows:
+        sentences = [sentence for each in report["findings"] for sentence in _sentences(each)]
+        yield from (sentence for sentence in [*sentences, report["why"]] if finding.shows in sentence)
+        return
+    failures = report.get("groups") or [{"run": report["folder"], "details": []}]  # Of a search, or of a single run.
+    for failure in failures:
+        run = read_run(ROOT / failure["run"])
+        is_after = not finding.after or any(finding.after in name for name in _names_of_blamed_faults(run))
+        if run.verdict and finding.violates in failed_checks(run) and is_after:
+            yield " ".join([run.verdict.why, *failure["details"]])
+
+
+def _names_of_blamed_faults(run: StoredRun) -> Iterator[str]:
+    """Yield the name, the point and the action of each fault that a run blames for its failure."""
+    blame = blame_of(run)
+    for fault in (*blame.causes, *blame.earlier):
+        yield from (fault.row.name, fault.row.point)
+        action = action_behind(fault, run.recording)
+        if action and isinstance(action.fault, Operator):
+            yield action.fault.command
 
 
 def _sentences(finding: dict[str, Any]) -> list[str]:

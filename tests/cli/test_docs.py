@@ -15,6 +15,7 @@ import pytest
 from typer.main import get_command
 from typer.testing import CliRunner
 
+from chaosctl.analysis.checks import CHECKS
 from chaosctl.cli.app import app
 from chaosctl.experiment import library
 from chaosctl.experiment.load import load_file
@@ -334,7 +335,8 @@ def test_the_demo_shows_the_loss_and_its_prevention(size):
 @pytest.mark.thorough
 def test_findings_in_applications_have_valid_files_and_a_row():
     names = write_application_findings.findings()
-    for name in names:
+    for name, finding in names.items():
+        assert finding.violates in CHECKS or finding.shows, name
         load_file(write_application_findings.FOLDER / name / f"{name}.toml", catalogue())
     table = write_application_findings.TABLE.findall((DOCS / "results.md").read_text("utf-8"))[0]
     assert set(re.findall(r"^\| `(\S+)`", table, re.MULTILINE)) == set(names), "make findings"
