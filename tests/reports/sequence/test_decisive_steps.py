@@ -20,7 +20,7 @@ BUGS = {
     "ring/no-fencing": LATE_WRITE,
     "eventual/fixed-peer": ["client>n3 write", "The partition heals", "n4>n3 anti-entropy", "n1>n2 anti-entropy"],
     "failure-detector/suspects-forever": [r"\S+ suspects n2", "n2 resumes", r"\S*n2\S*>n1\S* heartbeat"],
-    "leader-workers/no-fencing": [r"\S*n4\S*>n2 ack epoch", r"n1>n4 assign, epoch 1 \(.*late", "n4 runs"],
+    "leader-workers/no-fencing": [r"\S*n3\S*>n2 ack epoch", r"n1>n3 assign, epoch 1 \(.*late", "n3 runs"],
     "transactional-message/default-commit": ["n2 crash before", "n1>n2 check", "n2>n1 outcome: commit", "n3 commits"],
     "multi-paxos/first-slot-only": ["n2 learned, slot 2", "n3>n1 promise, ballot.*slots: 3", r"n1>\S+ accept slot 2"],
     "outbox/mark-before-send": ["n1 message done", "n1 crash"],

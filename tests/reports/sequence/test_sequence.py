@@ -104,8 +104,8 @@ FIGURES = {
     "txn-store/lost-update": [
         "client>n2 read key 0, append 1 to key 0",
         "client>n3 read key 0, append 2 to key 0",
-        r"n2>client ok: key 0\D*$",
-        r"n3>client ok: key 0\D*$",
+        r"n2>client ok: key 0 [a-z ]+($|\()",
+        r"n3>client ok: key 0 [a-z ]+($|\()",
         r"n1>client ok: key 0\D*\[2\]",
         "durability: ",
     ],
