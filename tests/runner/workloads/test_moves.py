@@ -86,7 +86,7 @@ def test_the_report_counts_refusals_by_node(program, tmp_path):
     """Of 132 operations, 44 begin at each node. Those of n2 go on to n3, and then all go to n1."""
     (tmp_path / "keeper.toml").write_text(KEEPER)
     report = " ".join(program.run("run", "--simulate", "--all", "keeper.toml").stdout.split())
-    assert re.search("n3 [a-z]+ 88 of 88.*n2 44 of 44", report)
+    assert re.search(r"n3\D+88\D+88\D+n2\D+44\D+44", report)
 
 
 @pytest.mark.thorough

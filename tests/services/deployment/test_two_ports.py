@@ -14,6 +14,7 @@ from chaosctl.recording.files.search_documents import BaselineChange, BaselineCo
 from chaosctl.recording.files.stored_run import read_run
 from chaosctl.recording.files.verdict_document import Verdict
 from chaosctl.reports.ci import junit, markdown
+from chaosctl.reports.details.failed_requests import failures_without_fault
 from chaosctl.reports.html import page
 from chaosctl.runner.planning import load_plan
 from chaosctl.support.errors import BadInput
@@ -98,6 +99,7 @@ def test_errors_before_the_first_fault_are_told_with_their_status_and_log():
     for text in reports(stored):
         assert "KeyError" in text
         assert "status 500" in text
+    assert failures_without_fault(stored.recording)
     assert {row.error[0] for row in stored.recording.operations if row.status == 500} == {"indeterminate"}
 
     # Without the threshold, only a baseline would notice these errors.
