@@ -24,7 +24,8 @@ from chaosctl.recording.files.stored_run import StoredExperiment, StoredRun
 from chaosctl.recording.recording import Recording
 from chaosctl.reports.details.anomalies import found_anomalies
 from chaosctl.reports.details.tables import overall_value
-from chaosctl.reports.screen.answer import answer_of, brief_answer, clients_clause
+from chaosctl.reports.screen.answer import answer_of, brief_answer
+from chaosctl.reports.screen.clients import clients_clause
 from chaosctl.reports.screen.values import NOT_MEASURED, measured_text
 from chaosctl.runner.result import RunResult
 from chaosctl.support.error_messages import converting_errors
@@ -65,9 +66,9 @@ class JudgedGame(NamedTuple):
             measured = overall_value(run, name)
             if measured and measured.value:
                 amount = measured_text(run, name, measured)
-                costs.append(f"{amount} {words}" if words else f"{name}: {amount}")
+                costs.append(f"{words or name}: {amount}")
         if latency := overall_value(healthy, "latency-p50"):
-            costs.append(f"{measured_text(healthy, 'latency-p50', latency)} fault-free latency")
+            costs.append(f"fault-free latency: {measured_text(healthy, 'latency-p50', latency)}")
         anomaly = "none" if self.run.verdict.verdict == "pass" else brief_answer(run)
         return {"violation": anomaly, "downtime": _downtime(run), "cost": printable("; ".join(costs))}
 

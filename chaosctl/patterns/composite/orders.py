@@ -691,7 +691,7 @@ ORDERS = Pattern(
         Reserve: "reserve a unit for order {number}",
         Settled: "marks order {order} as {status}",
     },
-    cost_metrics={"convergence-time": "until all services agreed on an order"},
+    cost_metrics={"convergence-time": "until all agree on an order"},
     options=OrdersOptions,
     settle=1.0,
     broken={

@@ -109,8 +109,8 @@ FAILURE_DETECTOR = Pattern(
     workloads=("suspects",),
     checks=("strong-completeness", "eventual-accuracy"),
     cost_metrics={
-        "detection-time": "until every monitor suspected a crashed node",
-        "mistake-rate": "false suspicions of a node by a monitor",
+        "detection-time": "until all suspect a crashed node",
+        "mistake-rate": "false suspicions of a node",
     },
     options=NfdOptions,
     grace=1.0,  # Seconds after the last fault within which the system must work again.

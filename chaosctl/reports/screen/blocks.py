@@ -1,6 +1,6 @@
 """The blocks of a screen as plain data. All text is printable, but not yet escaped for HTML or Markdown."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Literal, NamedTuple
 
@@ -55,6 +55,8 @@ class ValueTable(NamedTuple):
 
     headings: Sequence[str]
     rows: Sequence[Sequence[str]]
+    meanings: Mapping[str, str] = {}
+    """A few words on what a name stands for. They take the place of the empty cells before the last one of its row."""
 
 
 class StepLine(NamedTuple):

@@ -75,11 +75,11 @@ def _line_of_checks(result: Verdict, names: list[str], word: str) -> Iterator[Ga
         yield GateLine(result, f"{len(names)} {word}", listed(names))
 
 
-def listed(names: Sequence[str]) -> str:
-    """Return as many names as fit beside the widest first column, and count the others."""
+def listed(names: Sequence[str], width: int = STRIP_CELLS) -> str:
+    """Return as many names as fit, by default beside the widest first column, and count the others."""
     text = ", ".join(names)
     for count in range(len(names) - 1, 0, -1):
-        if len(text) > STRIP_CELLS:
+        if len(text) > width:
             text = f"{', '.join(names[:count])} and {len(names) - count} more"
     return printable(text)
 

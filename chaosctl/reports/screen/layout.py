@@ -186,8 +186,16 @@ def _table_lines(table: ValueTable, name_width: int, symbols: Symbols) -> Iterat
     values = [f"{GAP} ".join(map(align_right, cells, widths)) for _name, *cells in rows]
     room = COLUMNS - text_width(INDENT + GAP + values[0])
     name_width = max(min(name_width, room), *map(text_width, names))
+    if table.meanings:  # They need room, so such a table is as wide as a strip.
+        values = [align_right(cells, min(STRIP_CELLS, COLUMNS - name_width - len(INDENT + GAP))) for cells in values]
     for number, (name, cells) in enumerate(zip(names, values, strict=True)):
-        yield Text((INDENT + align_left(name, name_width) + GAP + cells).rstrip(), "" if number else "dim")
+        meaning = table.meanings.get(name, "")
+        if not cells.startswith(" " * text_width(meaning + GAP)):
+            meaning = ""
+        line = Text.assemble(INDENT, align_left(name, name_width), GAP, (meaning, "dim"), cells[text_width(meaning) :])
+        line.stylize("" if number else "dim")
+        line.rstrip()
+        yield line
 
 
 def _step_lines(steps: Sequence[StepLine], symbols: Symbols, limit: int) -> Iterator[Text]:

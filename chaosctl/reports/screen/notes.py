@@ -151,8 +151,9 @@ def _notes_on_availability(run: StoredRun) -> Iterator[NoteLine]:
     recording = run.recording
     waited = {sample.call.invoked.index for sample in demand_of(recording).samples if sample.has_waited}
     if waited:
-        text = f'{count_text(len(waited), "request")} hung until the fault ended, which lowers "faults".'
-        yield NoteLine(DETAIL if failed_checks(run) else "Waited", text)
+        text = f"{count_text(len(waited), 'request')} hung until the fault ended, and then succeeded."
+        in_table = "" if failed_checks(run) else ' That counts as available for "whole run", but not "during faults".'
+        yield NoteLine("Waited", text + in_table)
     if (count := failures_at_startup(recording)) and not failures_without_fault(recording):  # Those are trouble.
         is_judged = any(each.metric == "availability" and each.phase in (ALL, BEFORE) for each in run.thresholds)
         text = f"availability leaves out {count_text(count, 'failed request')} of the startup"

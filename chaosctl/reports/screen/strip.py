@@ -12,6 +12,7 @@ The height of a cell is the availability in its window of time.
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
+from functools import partial
 
 from chaosctl.analysis.facts.phases import FaultPeriod, Phases
 from chaosctl.analysis.metrics.clients import availability_between
@@ -22,6 +23,8 @@ from chaosctl.recording.recording import Recording
 from chaosctl.recording.spans import Span
 from chaosctl.reports.details.anomalies import found_anomalies
 from chaosctl.reports.screen.blocks import STRIP_CELLS, Strip, StripRow
+from chaosctl.reports.screen.layout import MAX_NAME_WIDTH
+from chaosctl.reports.timeline.facts import roles_at
 from chaosctl.reports.timeline.shown_outages import listed_outages
 from chaosctl.support.text import printable
 
@@ -62,7 +65,7 @@ def fault_rows(recording: Recording, end_ns: int) -> list[StripRow]:
     if has_many_faults(recording):
         all_spans = [(fault.start_ns, fault.release_ns) for fault in faults]
         return [StripRow("fault", f"{len(faults)} faults", _marks(all_spans, end_ns))]
-    for label_of in (_kind_and_target, _kind):
+    for label_of in (partial(_kind_and_target, recording), _kind):
         spans: defaultdict[str, list[Span]] = defaultdict(list)
         for fault in faults:
             spans[label_of(fault)].append((fault.start_ns, fault.release_ns))
@@ -76,16 +79,21 @@ def has_many_faults(recording: Recording) -> bool:
     return len({_kind(fault) for fault in Phases.of(recording).faults}) > MAX_FAULT_ROWS
 
 
-def _kind_and_target(fault: FaultPeriod) -> str:
+def _kind_and_target(recording: Recording, fault: FaultPeriod) -> str:
+    """Return "crash n1 (leader)", "pause n2 n3", or only the kind."""
     row = fault.row
     if row.groups or row.fault.selected_port() or not 0 < len(row.targets) < MAX_NODES_IN_LABEL:
         return _kind(fault)
-    return " ".join([_kind(fault), *row.targets])
+    label = " ".join([_kind(fault), *row.targets])
+    role = roles_at(recording, row, fault.start_ns).get(row.targets[0]) if len(row.targets) == 1 else ""
+    return f"{label} ({role})" if role and len(f"{label} ({role})") <= MAX_NAME_WIDTH else label
 
 
 def _kind(fault: FaultPeriod) -> str:
     if not isinstance(fault.row.fault, Crash):
         return fault.row.kind + fault.row.fault.port_phrase()
+    if fault.row.fault.disk == "wipe":
+        return "crash and wipe"
     return "SIGTERM" if fault.row.fault.is_graceful_shutdown() else fault.row.fault.stop_kind
 
 

@@ -1,21 +1,28 @@
 """The table of a run: what clients got in each phase, the downtime, and what the design costs.
 
-before     faults   whole run
-availability     100 %       52 %        83 %
-latency-p50       6 ms       6 ms        6 ms
-latency-p95       6 ms   ≥ 902 ms        8 ms
-downtime                          0.21–0.24 s
-failover-time                          0.18 s
+Here is one:
+
+                              before   during faults     whole run
+    availability               100 %            52 %          83 %
+    latency-p50                 6 ms            6 ms          6 ms
+    latency-p95                 6 ms        ≥ 902 ms          8 ms
+    downtime        longest outage of the majority     0.21–0.24 s
+    failover-time   until a new leader was elected          0.18 s
 """
 
 from chaosctl.analysis.facts.phases import ALL, BEFORE, FAULTS, Phases
 from chaosctl.recording.files.stored_run import StoredRun
+from chaosctl.recording.recording import Recording
 from chaosctl.reports.details.tables import overall_value
 from chaosctl.reports.screen.blocks import ValueTable
+from chaosctl.reports.screen.clients import downtime_subject
 from chaosctl.reports.screen.values import PHASE_HEADINGS, measured_text
+from chaosctl.reports.timeline.shown_outages import longest_outage
 from chaosctl.support.text import printable
 
 METRICS_BY_PHASE = ("availability", "latency-p50", "latency-p95")
+
+NO_VALUE = "-"
 
 
 def table_of(run: StoredRun) -> ValueTable | None:
@@ -28,12 +35,21 @@ def table_of(run: StoredRun) -> ValueTable | None:
     rows = []
     for name in dict.fromkeys(names):
         cells = [_cell(run, name, phase) for phase in phases]
-        if any(cells):
+        if set(cells) - {"", NO_VALUE}:
             rows.append([printable(name), *cells])
-    return ValueTable([PHASE_HEADINGS[phase] for phase in phases], rows) if rows else None
+    words = {"downtime": _meaning_of_downtime(run.recording), "dropped-requests": "cut off in flight by SIGTERM"}
+    meanings = {name: printable(text) for name, text in (words | run.recording.info.contract.cost_metrics).items()}
+    return ValueTable([PHASE_HEADINGS[phase] for phase in phases], rows, meanings) if rows else None
+
+
+def _meaning_of_downtime(recording: Recording) -> str:
+    longest = longest_outage(recording)
+    if longest and longest.f:
+        return f'longest outage for "{longest.f}"'
+    return f"longest outage of {downtime_subject(recording)}"
 
 
 def _cell(run: StoredRun, metric: str, phase: str) -> str:
     if phase != ALL and metric not in METRICS_BY_PHASE:
         return ""
-    return measured_text(run, metric, overall_value(run, metric, phase))
+    return measured_text(run, metric, overall_value(run, metric, phase)) or NO_VALUE

@@ -7,7 +7,7 @@ from chaosctl.reports.wording.numbers import at_least_text, bounds_text, value_t
 
 NOT_MEASURED = "not measured"
 
-PHASE_HEADINGS = {"before": "before", "faults": "faults", "after": "after", "all": "whole run"}
+PHASE_HEADINGS = {"before": "before", "faults": "during faults", "after": "after", "all": "whole run"}
 
 
 def measured_text(run: StoredRun, metric: str, measured: MeasuredValue | ThresholdResult | None) -> str:

@@ -33,6 +33,7 @@ from chaosctl.reports.screen.blocks import (
     StripRow,
     ValueTable,
 )
+from chaosctl.reports.screen.gate import listed
 from chaosctl.reports.searches.compare_answer import (
     CLIENT_METRICS,
     DESIGN_METRICS,
@@ -57,7 +58,7 @@ HEADLINES = {
     ExitCode.INTERRUPTED: (None, "INTERRUPTED"),
 }
 
-PASSED = "passed every check"
+PASSED = "passed every check of the data"
 
 DETAILS_FILE = "table.txt"
 
@@ -65,6 +66,7 @@ MAX_NAME_WIDTH = 32
 """If a variant has a longer name, all variants get numbers."""
 
 MAX_GATE_NAME_WIDTH = 50
+MAX_CHECKS_WIDTH = 26
 
 TABLE_METRICS = ("lost-writes", "stale-reads", *CLIENT_METRICS, *ANOMALY_METRICS, *DESIGN_METRICS)
 MIN_TABLE_ROWS, MAX_TABLE_ROWS = 4, 6
@@ -146,8 +148,7 @@ def _gate_line(name: str, column: ColumnSummary) -> GateLine:
     if verdict == "unknown":
         return GateLine(Verdict.UNKNOWN, name, join_nonempty(" ", "unknown", how_often))
     if verdict == "fail":
-        first, *others = column["violated"] or [""]
-        failed = join_nonempty(" ", "failed", printable(first), f"and {len(others)} more" if others else "", how_often)
+        failed = join_nonempty(" ", "failed", listed(list(column["violated"]), MAX_CHECKS_WIDTH), how_often)
         return GateLine(Verdict.FAIL, name, failed if column["exit_code"] else f"{failed}, as expected")
     if column["exit_code"]:
         return GateLine(Verdict.FAIL, name, "passed, but is expected to fail")

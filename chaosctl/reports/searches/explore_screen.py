@@ -1,7 +1,7 @@
 """The screen of `chaosctl explore` for a pattern or a service: the run that it has found, or else what it has tried.
 
     ✓ NO BUG FOUND  paxos  ·  paxos, 5 nodes, simulated
-      7 of 7 runs passed. chaosctl chose their faults.
+      No check found lost or wrong data in 7 runs, whose faults chaosctl chose.
 
     ✓ 9 checks         no violation
       tried            3 runs with a single fault
@@ -40,12 +40,12 @@ OWN_FAULTS = "the faults of your file as written"
 LONGER_MINUTES = 10
 
 
-NO_PROOF = "chaosctl chose their faults, and a longer search may find a bug."
+NO_PROOF = "That is no proof, because a longer search may find a bug."
 
 
 def explore_screen(document: SweepDocument, folder: Path, *, show_all: bool = False) -> Screen:
     """Return the screen of an exploration. `show_all` adds what the seeds varied, and all that no run has reached."""
-    passed = f"{document['passed']:,} of {counted(document['seeds'], 'run')} passed."
+    passed = f"No check found lost or wrong data in {counted(document['seeds'], 'run')}, whose faults chaosctl chose."
     screen = Screen(
         headline=headline_of_search(document, "NO BUG FOUND", "FOUND A BUG"),
         answer=printable(sweep_screen.trouble_answer(document, folder) or f"{passed} {NO_PROOF}"),
@@ -106,9 +106,9 @@ def _coverage_lines(document: SweepDocument) -> list[GateLine]:
     ]
     return [
         *labelled("tried", tried),
-        *labelled("had an effect", [listed(list(document["faults"])) or "no fault"]),
+        sweep_screen.injected_line(document),
         *labelled("not tried", untried),
-        *labelled("never sent", [listed(document["never_occurred"].get("messages", []))]),
+        *labelled("unused messages", [listed(document["never_occurred"].get("messages", []))]),
     ]
 
 

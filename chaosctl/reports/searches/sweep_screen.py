@@ -1,8 +1,8 @@
 """The screen of `chaosctl sweep`, which runs one experiment with many seeds.
 
     ✓ PASS  failover  ·  raft, 3 nodes, simulated
-      20 of 20 seeds passed, and lost no write.
-      At worst, downtime was 0.27–0.30 s and availability was 99.8 %.
+      20 of 20 seeds passed, with no write lost.
+      The longest downtime was 0.27–0.30 s, and 99.8 % of the requests succeeded in the worst seed.
 
     ✓ failover-time < 1s  0.28 s at worst
     ✓ 11 checks           no violation
@@ -41,7 +41,7 @@ from chaosctl.reports.searches.search_screen import (
     report_command,
 )
 from chaosctl.reports.wording.numbers import at_least_text, bounds_text
-from chaosctl.reports.wording.threshold_text import threshold_text
+from chaosctl.reports.wording.threshold_text import missed_limit_text, threshold_text
 from chaosctl.support.errors import ExitCode
 from chaosctl.support.text import printable, shell_argument
 
@@ -61,7 +61,7 @@ def sweep_screen(document: SweepDocument, folder: Path, *, show_all: bool = Fals
     return Screen(
         headline=headline_of_search(document, "PASS", "FAIL"),
         answer=printable(trouble_answer(document, folder) or _passed_answer(document)),
-        gate=[*gate_of_runs(document), *([NO_THRESHOLDS] if has_no_limits else [])],
+        gate=[*gate_of_runs(document), *([NO_THRESHOLDS] if has_no_limits else []), injected_line(document)],
         table=_whole_table(document) if show_all else _table(document),
         steps=error_steps(document),
         notes=[*notes_on_runs(document, show_all=show_all), *_notes_on_seeds(document)],
@@ -78,7 +78,7 @@ def trouble_answer(document: SweepDocument, folder: Path) -> str:
     if errors := _errors(document):
         return f"{_count(errors):,} of {total} ended with an error. {_example(errors[0])}"
     if document["failed"]:
-        return f"{document['failed']:,} of {total} failed. {_failure_sentence(document, folder)}"
+        return _failed_answer(document, folder, f"{document['failed']:,} of {total} failed")
     if document["is_interrupted"]:
         return f"The search was interrupted after {total}, none of which failed."
     if document["unknown_reasons"]:
@@ -88,12 +88,17 @@ def trouble_answer(document: SweepDocument, folder: Path) -> str:
     return ""
 
 
-def _failure_sentence(document: SweepDocument, folder: Path) -> str:
+def _failed_answer(document: SweepDocument, folder: Path, failed: str) -> str:
     if missed := _only_missed_threshold(document):
-        return f"The {missed['worst'].metric} was {_worst_value(document, missed)}."
+        metric, limit = missed["worst"].metric, missed_limit_text(missed["worst"], missed["unit"])
+        data = "" if _damage_metrics(document) else ", although no check found wrong data"
+        return f"{failed}{data}. The {metric} was {_worst_value(document, missed)}, against a limit of {limit}."
     group = document["groups"][0]
     run = kept_run(folder, group["run"])
-    return f"With seed {group['seeds'][0]}, {data_clause(run)}." if run and main_anomaly(run) else _example(group)
+    if not (run and main_anomaly(run)):
+        return f"{failed}. {_example(group)}"
+    clients = "" if document["swarm"] else _clients_sentence(document)
+    return f"{failed}: with seed {group['seeds'][0]}, {data_clause(run)}. {clients}".rstrip()
 
 
 def _only_missed_threshold(document: SweepDocument) -> SweptThreshold | None:
@@ -112,13 +117,25 @@ def _passed_answer(document: SweepDocument) -> str:
     data = f"{document['passed']:,} of {_runs_text(document, document['seeds'])} passed"
     if damage := _damage_metrics(document):
         data += f", but {damage[0]} reached {_cell(document, f'{damage[0]}/all', 'max')}"
-    elif DURABILITY in document["passed_checks"]:
-        data += ", and lost no write"
-    worst = []
-    for metric in ("downtime", "availability", "failover-time"):
-        if spread := document["metrics"].get(f"{metric}/all"):
-            worst.append(f"{metric} was {_cell(document, f'{metric}/all', _best_to_worst(spread)[-1])}")
-    return f"{data}. At worst, {' and '.join(worst[:2])}." if worst else f"{data}."
+    elif document["passed_checks"]:
+        data += ", with no write lost" if DURABILITY in document["passed_checks"] else ", and no check found wrong data"
+    return f"{data}. {_clients_sentence(document)}".rstrip()
+
+
+def _clients_sentence(document: SweepDocument) -> str:
+    """Return the worst downtime and the worst availability, which may come from different seeds."""
+    metrics = document["metrics"]
+    if "downtime/all" not in metrics or "availability/all" not in metrics:
+        has_failover = "failover-time/all" in metrics
+        return f"The slowest failover took {_cell(document, 'failover-time/all', 'max')}." if has_failover else ""
+    share = _cell(document, "availability/all", "min")
+    has_failures = metrics["availability/all"]["min"] < 1
+    if not metrics["downtime/all"]["max"]:
+        return f"The system stayed up, and at least {share} of the requests succeeded in each seed."
+    outage = f"The longest downtime was {_cell(document, 'downtime/all', 'max')}"
+    if has_failures:
+        return f"{outage}, and {share} of the requests succeeded in the worst seed."
+    return f"{outage}, but requests waited, and availability stayed at {share}."
 
 
 # The gate.
@@ -138,6 +155,11 @@ def gate_of_runs(document: SweepDocument) -> list[GateLine]:
     if passed := document["passed_checks"]:
         lines.append(GateLine(Verdict.PASS, counted(len(passed), "other check" if failed else "check"), "no violation"))
     return lines
+
+
+def injected_line(document: SweepDocument) -> GateLine:
+    """Return the kinds of fault that had an effect. A search has no strip that would show them."""
+    return GateLine(None, "faults injected", listed(list(document["faults"])) or "none")
 
 
 def threshold_line(document: SweepDocument, threshold: SweptThreshold) -> GateLine:

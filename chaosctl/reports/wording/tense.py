@@ -13,6 +13,7 @@ PRESENT_BY_PAST = {
     "applied": "applies",
     "became": "becomes",
     "began": "begins",
+    "came": "comes",
     "cleared": "clears",
     "committed": "commits",
     "completed": "completes",

@@ -24,7 +24,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from chaosctl.analysis.checks.damage import MISSED_WRITES
-from chaosctl.analysis.checks.evidence import call_text, operation_evidence, responder_name, timed_evidence, value_text
+from chaosctl.analysis.checks.evidence import call_text, responder_name, timed_evidence, value_text
 from chaosctl.analysis.checks.linearizability.models import Model
 from chaosctl.analysis.checks.linearizability.plan import NO_VALUE, ObjectOperation
 from chaosctl.analysis.checks.linearizability.search import LinearizationResult, search
@@ -63,7 +63,11 @@ def explain_violation(
     why = _why_invalid(key, calls[blamed.number], blamed, diagnosis.overwrite)
     if diagnosis.overwrite is None and blamed.number != diagnosis.last_answered.number:
         why += f" It contradicts a later one: {call_text(calls[diagnosis.last_answered.number], key)}."
-    evidence = [_call_evidence(key, calls[number], diagnosis.end_row) for number in diagnosis.numbers_to_show()]
+    remarks = {blamed.number: ", a stale value"} if diagnosis.overwrite else {}
+    evidence = [
+        _call_evidence(key, calls[number], diagnosis.end_row, remarks.get(number, ""))
+        for number in diagnosis.numbers_to_show()
+    ]
     violation = violated(why, *evidence, involved=len(diagnosis.involved))
     counterexample = diagnosis.counterexample(key, calls)
     if counterexample.instead and blamed.observed is not NO_VALUE:
@@ -251,10 +255,10 @@ def _why_invalid(key: Hashable, call: Call, operation: ObjectOperation, overwrit
     return f"{answer}, but {newer} had already overwritten {stale}."
 
 
-def _call_evidence(key: Hashable, call: Call, end_row: int) -> Evidence:
+def _call_evidence(key: Hashable, call: Call, end_row: int, remark: str) -> Evidence:
     """Describe a call as it stood at row `end_row`, where the invalid prefix ends."""
     if call.outcome == "ok" and call.last.index <= end_row:
-        return operation_evidence(call.last, call_text(call, key))
+        return timed_evidence(call_text(call, key), call.last.time, remark, operations=(call.last.index,))
     text = call_text(call, key, mark_unanswered=False)
     suffix = ", completed later" if call.outcome == "ok" else ", no response"
     return timed_evidence(text, call.invoked.time, suffix, operations=(call.invoked.index,))

@@ -137,9 +137,9 @@ OUTBOX = Pattern(
         Delivered: "acknowledged: the sender can stop retrying",
     },
     cost_metrics={
-        "convergence-time": "with a transfer partially committed",
-        "fractured-reads": "of reads saw a partial transfer",
-        "reordered-messages": "of messages were overtaken by a later one",
+        "convergence-time": "longest time partially committed",
+        "fractured-reads": "reads that saw a partial commit",
+        "reordered-messages": "messages overtaken by a later one",
     },
     vulnerable_step=VulnerableStep(
         event="message_stored", metric="convergence-time", coordinator="broker", left_by=("send",)

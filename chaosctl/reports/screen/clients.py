@@ -1,0 +1,178 @@
+"""The sentence on what happened to the clients: how long the system was down, and what became of their requests.
+
+    The system was down for 0.34–0.39 s, and 41 of 600 requests timed out.
+    The system was down for 0.13–0.16 s, but requests waited, and none failed.
+    The majority stayed up, but the minority had an outage of 1.00–1.06 s.
+
+It tells both, because neither implies the other: requests can wait out an outage, and fail without one.
+"""
+
+from chaosctl.analysis.facts.drains import drains_of
+from chaosctl.analysis.facts.phases import BEFORE, FAULTS, Phases
+from chaosctl.analysis.facts.steps import recorded_steps
+from chaosctl.analysis.metrics.degradation import DegradedPeriod, degraded_periods
+from chaosctl.analysis.metrics.demand import Slice, demand_of
+from chaosctl.analysis.metrics.outage_estimate import OutageEstimate
+from chaosctl.faults.wording import name_nodes
+from chaosctl.recording.files.stored_run import StoredRun
+from chaosctl.recording.recording import Recording
+from chaosctl.reports.details.failed_requests import failures_at_startup, failures_without_fault
+from chaosctl.reports.details.tables import overall_value
+from chaosctl.reports.screen.strip import has_many_faults
+from chaosctl.reports.screen.values import measured_text
+from chaosctl.reports.timeline.outage_words import outage_text
+from chaosctl.reports.timeline.shown_outages import (
+    ListedOutage,
+    counted_outages,
+    cut_off_outages,
+    faults_behind_downtime,
+    longest_outage,
+    outages_of_some_clients,
+)
+from chaosctl.reports.wording.formatting import join_nonempty
+from chaosctl.support.units import NS_PER_S
+
+LATENCY_RISE = 2
+"""The answer mentions a latency that is this many times as high during faults as before them."""
+
+
+def clients_clause(run: StoredRun) -> str:
+    """Return what the clients suffered. Without clients, return how long a failover took, or ""."""
+    if run.recording.info.setup.is_counterexample:
+        return ""
+    if not demand_of(run.recording).calls:
+        failover = measured_text(run, "failover-time", overall_value(run, "failover-time"))
+        return f"the failover took {failover}" if failover else ""
+
+    outage, failures = outage_clause(run), _failures_clause(run)
+    if not outage:
+        return join_nonempty(", but ", requests_clause(run), "" if failures else _latency_clause(run))
+    if _worse_local_outage(run.recording):  # Two outages fill the sentence.
+        return outage
+    if failures:
+        return f"{outage}, and {failures}"
+    return f"{outage}, but requests waited, and none failed{_exception_for(run.recording)}"
+
+
+def brief_clauses(run: StoredRun) -> list[str]:
+    """Return the downtime and the availability in a few words, for a list with one line for each run."""
+    availability = measured_text(run, "availability", overall_value(run, "availability"))
+    if not counted_outages(run.recording):
+        return [f"{availability} succeeded"] if availability else []
+    if not _failures_clause(run):
+        return [f"waited out {_downtime_text(run)} of downtime"]
+    return [f"downtime {_downtime_text(run)}", f"{availability} succeeded"]
+
+
+# The requests.
+
+
+def requests_clause(run: StoredRun) -> str:
+    """Return how many requests failed, or that none did. It is "" if there were no requests."""
+    calls = demand_of(run.recording).calls
+    if not calls:
+        return ""
+    if len(calls) == 1:
+        return "the only request succeeded" if calls[0].is_in_time else "the only request failed"
+    return _failures_clause(run) or f"every request succeeded{_exception_for(run.recording)}"
+
+
+def _failures_clause(run: StoredRun) -> str:
+    """Count the requests behind the availability of the whole run, or all if only the grace period has failures."""
+    demand = demand_of(run.recording)
+    samples = demand.by_slice.get(Slice(), [])
+    if all(sample.call.is_in_time for sample in samples) and not all(call.is_in_time for call in demand.calls):
+        samples = demand.samples
+    calls = {sample.call.invoked.index: sample.call for sample in samples}.values()
+    failed = [call for call in calls if not call.is_in_time]
+    if not failed:
+        return ""
+    have_timed_out = all(call.has_timed_out or call.error == "timeout" for call in failed)
+    return f"{len(failed)} of {len(calls)} requests {'timed out' if have_timed_out else 'failed'}"
+
+
+def _exception_for(recording: Recording) -> str:
+    """Return the words that limit "none failed", if requests have failed that the metrics leave out."""
+    if failures_without_fault(recording) or failures_at_startup(recording):
+        return " after startup"
+    return " apart from chaosctl's own" if any(drain.has_dropped_probes for drain in drains_of(recording)) else ""
+
+
+def _latency_clause(run: StoredRun) -> str:
+    before, during = (overall_value(run, "latency-p95", phase) for phase in (BEFORE, FAULTS))
+    if before and during and (during.value or 0) >= LATENCY_RISE * (before.value or 0) > 0:
+        low, high = (measured_text(run, "latency-p95", each) for each in (before, during))
+        return f"latency-p95 rose from {low} to {high} during the faults"
+    return ""
+
+
+# The outages.
+
+
+def outage_clause(run: StoredRun) -> str:
+    """Return the longest outage of the system, and one of some clients that was surely longer. It may be ""."""
+    recording = run.recording
+    if recording.info.load.is_scripted:
+        return ""
+    system, local = downtime_subject(recording), _worse_local_outage(recording)
+    predicate = _downtime_predicate(run)
+    if local is None:
+        return f"{system} {predicate}" if predicate else ""
+
+    homes = [home for home in (*recording.info.nodes, *recording.info.regions) if home in local.homes]
+    victims = "the minority" if _is_of_minority(recording, local.outage) else f"the clients of {name_nodes(homes)}"
+    length = outage_text(recording, [local.outage])
+    if predicate:
+        return f"{system} {predicate}, and {victims} for {length}"
+    kind = f' for "{local.outage.f}"' if local.outage.f else ""
+    return f"{system} stayed up, but {victims} had an outage of {length}{kind}"
+
+
+def downtime_subject(recording: Recording) -> str:
+    """Return whom `downtime` is about: "the majority" if the minority of a partition fared worse, or "the system"."""
+    local = _worse_local_outage(recording)
+    if local and _is_of_minority(recording, local.outage) and not has_many_faults(recording):
+        return "the majority"
+    return "the system"
+
+
+def _downtime_text(run: StoredRun) -> str:
+    return measured_text(run, "downtime", overall_value(run, "downtime"))
+
+
+def _worse_local_outage(recording: Recording) -> ListedOutage | None:
+    local = max(outages_of_some_clients(recording), key=lambda listed: listed.outage.seconds, default=None)
+    # Amid many failures, some come in a row by chance. That is no outage of its own.
+    others_s = list(map(_lost_seconds, degraded_periods(recording)))
+    others_s += [outage.gap_s for outage in counted_outages(recording)]
+    return local if local and local.outage.seconds > max(others_s, default=0) else None
+
+
+def _lost_seconds(period: DegradedPeriod) -> float:
+    """Return the length of a full outage in which as many requests would have failed as in this partial one."""
+    return (period.end_ns - period.start_ns) / NS_PER_S * len(period.unserved) / period.due_count
+
+
+def _is_of_minority(recording: Recording, outage: OutageEstimate) -> bool:
+    has_sides = recording.info.has_quorum and bool(Phases.of(recording).named_sides)
+    return has_sides and outage in cut_off_outages(recording)
+
+
+def _downtime_predicate(run: StoredRun) -> str:
+    """Return "was down for 0.2 s", or "was down for up to 0.2 s at a time", or "" without an outage."""
+    longest = longest_outage(run.recording)
+    if longest is None:
+        return ""
+    state = f'served no "{longest.f}" request' if longest.f else "was down"
+    is_repeated = len(counted_outages(run.recording)) > 1
+    length = f"up to {_downtime_text(run)} at a time" if is_repeated else _downtime_text(run)
+    return join_nonempty(" ", state, "for", length, _step_of_longest_outage(run.recording))
+
+
+def _step_of_longest_outage(recording: Recording) -> str:
+    """Return 'in step "crash-all"' for a stepwise run with more faults than the strip can tell apart, or else ""."""
+    faults = faults_behind_downtime(recording)
+    if not (faults and recording.info.setup.waits_for_recovery and has_many_faults(recording)):
+        return ""
+    steps = [step for step in recorded_steps(recording) if faults[-1] in step.faults]
+    return f'in step "{steps[0].end.fault}"' if steps else ""
