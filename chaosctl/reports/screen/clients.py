@@ -125,6 +125,8 @@ def outage_clause(run: StoredRun) -> str:
     if predicate:
         return f"{system} {predicate}, and {victims} for {length}"
     kind = f' for "{local.outage.f}"' if local.outage.f else ""
+    if all(call.is_in_time for call in local.outage.missed):
+        return f"{system} stayed up, but {victims} had to wait for {length}{kind}"
     return f"{system} stayed up, but {victims} had an outage of {length}{kind}"
 
 

@@ -75,6 +75,11 @@ def _line_of_checks(result: Verdict, names: list[str], word: str) -> Iterator[Ga
         yield GateLine(result, f"{len(names)} {word}", listed(names))
 
 
+def injected_line(kinds: Sequence[str]) -> GateLine:
+    """Return the line that names the kinds of fault, for a screen that has no strip to show them."""
+    return GateLine(None, "faults injected", listed(kinds) or "none")
+
+
 def listed(names: Sequence[str], width: int = STRIP_CELLS) -> str:
     """Return as many names as fit, by default beside the widest first column, and count the others."""
     text = ", ".join(names)

@@ -60,11 +60,12 @@ def notes_of(run: StoredRun) -> list[NoteLine]:
         *why_notes(run),
         *_notes_on_verdict(run, verdict),
         *_labelled("Trouble", troubles_of(run, verdict)),
+        *_labelled("Waited", [_waiting_requests(run)]),
         *_untested_notes(run, verdict),
         *_labelled("Members", _member_changes(recording)),
         *_adapted_notes(recording),
         *_labelled("Why", _further_causes(run, verdict)),
-        *_notes_on_availability(run),
+        *_notes_on_startup(run),
         *_labelled(DETAIL, _details(run, verdict)),
     ]
     labels: dict[str, str] = {}
@@ -143,17 +144,22 @@ def _late_faults(recording: Recording) -> Iterator[str]:
             yield f"{quoted_names([period])} at {actual}, because it had no target at {planned}"
 
 
-def _notes_on_availability(run: StoredRun) -> Iterator[NoteLine]:
-    """Yield the requests that availability counts otherwise than a reader would.
+def _waiting_requests(run: StoredRun) -> str:
+    """Explain why the strip and the availability during faults are worse than the number of failed requests."""
+    waited = {sample.call.invoked.index for sample in demand_of(run.recording).samples if sample.has_waited}
+    if not waited:
+        return ""
+    if failed_checks(run):  # There is no table.
+        return f"{count_text(len(waited), 'request')} hung until the fault ended, and then succeeded."
+    return f'{count_text(len(waited), "request")} succeeded only after the fault; "whole run" counts them.'
+
+
+def _notes_on_startup(run: StoredRun) -> Iterator[NoteLine]:
+    """Yield the failed requests that availability leaves out.
 
     Almost every cluster with a leader fails a few at its start, so those are on the screen only beside a threshold.
     """
     recording = run.recording
-    waited = {sample.call.invoked.index for sample in demand_of(recording).samples if sample.has_waited}
-    if waited:
-        text = f"{count_text(len(waited), 'request')} hung until the fault ended, and then succeeded."
-        in_table = "" if failed_checks(run) else ' That counts as available for "whole run", but not "during faults".'
-        yield NoteLine("Waited", text + in_table)
     if (count := failures_at_startup(recording)) and not failures_without_fault(recording):  # Those are trouble.
         is_judged = any(each.metric == "availability" and each.phase in (ALL, BEFORE) for each in run.thresholds)
         text = f"availability leaves out {count_text(count, 'failed request')} of the startup"

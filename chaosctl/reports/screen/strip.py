@@ -17,6 +17,7 @@ from functools import partial
 from chaosctl.analysis.facts.phases import FaultPeriod, Phases
 from chaosctl.analysis.metrics.clients import availability_between
 from chaosctl.analysis.metrics.demand import demand_of
+from chaosctl.analysis.shown_time import end_of_strip_ns
 from chaosctl.faults.node_faults import Crash
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.recording import Recording
@@ -25,11 +26,9 @@ from chaosctl.reports.details.anomalies import found_anomalies
 from chaosctl.reports.screen.blocks import STRIP_CELLS, Strip, StripRow
 from chaosctl.reports.screen.layout import MAX_NAME_WIDTH
 from chaosctl.reports.timeline.facts import roles_at
-from chaosctl.reports.timeline.shown_outages import listed_outages
 from chaosctl.support.text import printable
 
 MAX_FAULT_ROWS = 3
-RECOVERY_CELLS = 6
 MAX_NODES_IN_LABEL = 4
 
 MIN_REQUESTS_PER_WINDOW = 2
@@ -44,19 +43,6 @@ def strip_of(run: StoredRun) -> Strip | None:
         return None
     rows = [*fault_rows(recording, end_ns), *request_rows(recording, end_ns), *damage_rows(run, end_ns)]
     return Strip(end_ns, rows) if rows else None
-
-
-def end_of_strip_ns(recording: Recording) -> int:
-    """Return the end of `duration`, which is what "whole run" covers, unless a fault or an outage lasted until then.
-
-    In that case the strip goes on for a few cells of the grace period, to show whether the system has recovered.
-    """
-    demand = demand_of(recording)
-    ends_ns = [fault.end_ns for fault in demand.phases.faults]
-    ends_ns += [listed.outage.end_ns for listed in listed_outages(recording)]
-    last_ns = max(ends_ns, default=0)
-    recovered_ns = min(last_ns + last_ns * RECOVERY_CELLS // STRIP_CELLS, demand.end_ns)
-    return max(demand.phases.duration_ns, last_ns, recovered_ns)
 
 
 def fault_rows(recording: Recording, end_ns: int) -> list[StripRow]:
@@ -127,7 +113,17 @@ def _availability(recording: Recording, end_ns: int, side: str = "") -> list[flo
     full_enough = [width for width in widths if request_count * width >= MIN_REQUESTS_PER_WINDOW * STRIP_CELLS]
     width = 1 if recording.info.load.is_scripted else min(full_enough, default=1)
     edges_ns = [cell * end_ns // STRIP_CELLS for cell in range(0, STRIP_CELLS + 1, width)]
-    return [window.share for window in availability_between(recording, edges_ns, side) for _ in range(width)]
+    shares = [window.share for window in availability_between(recording, edges_ns, side)]
+    return [share for share in without_single_gaps(shares) for _ in range(width)]
+
+
+def without_single_gaps(shares: Sequence[float | None]) -> list[float | None]:
+    """Give a window without requests the share of its two neighbours if they agree. A load misses some by chance."""
+    filled = list(shares)
+    for number in range(1, len(shares) - 1):
+        if shares[number] is None and shares[number - 1] == shares[number + 1]:
+            filled[number] = shares[number - 1]
+    return filled
 
 
 def damage_rows(run: StoredRun, end_ns: int) -> Iterator[StripRow]:

@@ -7,6 +7,7 @@
 availability, latency and throughput. Within one metric, the larger difference comes first.
 """
 
+from collections import Counter
 from collections.abc import Sequence
 from typing import NamedTuple
 
@@ -93,6 +94,8 @@ def _ranked_contrasts(document: CompareDocument) -> list[Contrast]:
         worse, better = (higher, lower) if row["better"] == "lower" else (lower, higher)
         if row["better"] and row["phase"] in (ALL, FAULTS):
             contrasts.append(Contrast(row, worse, better, is_proven=difference in document["differences"]))
+    # Of two variants that are equally good in a metric, the one to name is that which loses less often elsewhere.
+    defeats = Counter(contrast.worse for contrast in contrasts if contrast.metric in FELT_METRICS)
     order = [*FELT_METRICS, *document["named_metrics"], *DESIGN_METRICS, *document["highlight"]]
 
     def rank(contrast: Contrast) -> tuple[float, ...]:
@@ -106,7 +109,7 @@ def _ranked_contrasts(document: CompareDocument) -> list[Contrast]:
         # The total downtime leaves out the clients that a partition has isolated, so each side ranks as high.
         is_part = bool(row["slice"]) and contrast.metric != "downtime"
         size = abs(_median(row, worse) - _median(row, better))
-        return is_internal, place, is_of_condition, row["phase"] != ALL, is_part, -size
+        return is_internal, place, is_of_condition, row["phase"] != ALL, is_part, -size, defeats[better]
 
     return sorted(contrasts, key=rank)
 

@@ -33,7 +33,8 @@ from chaosctl.reports.screen.blocks import (
     StripRow,
     ValueTable,
 )
-from chaosctl.reports.screen.gate import listed
+from chaosctl.reports.screen.gate import injected_line, listed
+from chaosctl.reports.screen.strip import without_single_gaps
 from chaosctl.reports.searches.compare_answer import (
     CLIENT_METRICS,
     DESIGN_METRICS,
@@ -99,7 +100,9 @@ def compare_screen(document: CompareDocument, *, has_size_limit: bool = True) ->
         with_strip = replace(screen, strip=strip, table=_table(document, headings, rows, count))
         if strip and (not has_size_limit or layout.has_room_for(with_strip)):
             return with_strip
-    return screen
+    all_series = chain.from_iterable(column["over_time"] for column in document["columns"])
+    faults = list(dict.fromkeys(series["name"] for series in all_series if series["kind"] == "fault"))
+    return replace(screen, gate=[*screen.gate, injected_line(faults)])
 
 
 def variant_names(document: CompareDocument) -> list[str]:
@@ -199,7 +202,7 @@ def _used_windows(column: ColumnSummary) -> int:
 
 def _strip_row(series: Series, window_count: int) -> StripRow:
     """Stretch the first windows of a series over all cells."""
-    values = [*series["values"], *[None] * window_count]
+    values = [*without_single_gaps(series["values"]), *[None] * window_count]
     cells = [values[(2 * cell + 1) * window_count // (2 * STRIP_CELLS)] for cell in range(STRIP_CELLS)]
     if series["kind"] == "availability":
         return StripRow("requests", printable(series["name"]), cells)

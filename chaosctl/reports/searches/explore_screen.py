@@ -1,7 +1,7 @@
 """The screen of `chaosctl explore` for a pattern or a service: the run that it has found, or else what it has tried.
 
     ✓ NO BUG FOUND  paxos  ·  paxos, 5 nodes, simulated
-      No check found lost or wrong data in 7 runs, whose faults chaosctl chose.
+      7 of 7 runs passed, with faults that chaosctl chose. A longer search may still find a bug.
 
     ✓ 9 checks         no violation
       tried            3 runs with a single fault
@@ -20,7 +20,7 @@ from chaosctl.experiment.values import toml_text
 from chaosctl.recording.files.search_documents import SweepDocument
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.reports.screen.blocks import GateLine, NextCommand, NoteLine, Screen
-from chaosctl.reports.screen.gate import listed
+from chaosctl.reports.screen.gate import injected_line, listed
 from chaosctl.reports.screen.of_run import screen_of, subject_of
 from chaosctl.reports.searches import sweep_screen
 from chaosctl.reports.searches.search_screen import (
@@ -40,15 +40,17 @@ OWN_FAULTS = "the faults of your file as written"
 LONGER_MINUTES = 10
 
 
-NO_PROOF = "That is no proof, because a longer search may find a bug."
+NO_PROOF = "A longer search may still find a bug."
 
 
 def explore_screen(document: SweepDocument, folder: Path, *, show_all: bool = False) -> Screen:
     """Return the screen of an exploration. `show_all` adds what the seeds varied, and all that no run has reached."""
-    passed = f"No check found lost or wrong data in {counted(document['seeds'], 'run')}, whose faults chaosctl chose."
+    passed = f"{document['passed']:,} of {counted(document['seeds'], 'run')} passed, with faults that chaosctl chose"
+    if "progress" in document["passed_checks"]:
+        passed += ": no check found wrong data, and clients were served again afterwards"
     screen = Screen(
         headline=headline_of_search(document, "NO BUG FOUND", "FOUND A BUG"),
-        answer=printable(sweep_screen.trouble_answer(document, folder) or f"{passed} {NO_PROOF}"),
+        answer=printable(sweep_screen.trouble_answer(document, folder) or f"{passed}. {NO_PROOF}"),
         gate=[*sweep_screen.gate_of_runs(document), *_coverage_lines(document)],
         steps=sweep_screen.error_steps(document),
         notes=list(sweep_screen.notes_on_runs(document, show_all=show_all)),
@@ -106,9 +108,8 @@ def _coverage_lines(document: SweepDocument) -> list[GateLine]:
     ]
     return [
         *labelled("tried", tried),
-        sweep_screen.injected_line(document),
+        injected_line(list(document["faults"])),
         *labelled("not tried", untried),
-        *labelled("unused messages", [listed(document["never_occurred"].get("messages", []))]),
     ]
 
 

@@ -30,7 +30,7 @@ from chaosctl.recording.files.verdict_document import Verdict
 from chaosctl.reports.details.anomalies import main_anomaly
 from chaosctl.reports.screen.answer import data_clause, first_clause
 from chaosctl.reports.screen.blocks import GateLine, NextCommand, NoteLine, Screen, StepLine, ValueTable
-from chaosctl.reports.screen.gate import NO_THRESHOLDS, listed
+from chaosctl.reports.screen.gate import NO_THRESHOLDS, injected_line, listed
 from chaosctl.reports.screen.table import METRICS_BY_PHASE
 from chaosctl.reports.screen.values import NOT_MEASURED
 from chaosctl.reports.searches.search_screen import (
@@ -61,7 +61,11 @@ def sweep_screen(document: SweepDocument, folder: Path, *, show_all: bool = Fals
     return Screen(
         headline=headline_of_search(document, "PASS", "FAIL"),
         answer=printable(trouble_answer(document, folder) or _passed_answer(document)),
-        gate=[*gate_of_runs(document), *([NO_THRESHOLDS] if has_no_limits else []), injected_line(document)],
+        gate=[
+            *gate_of_runs(document),
+            *([NO_THRESHOLDS] if has_no_limits else []),
+            injected_line(list(document["faults"])),
+        ],
         table=_whole_table(document) if show_all else _table(document),
         steps=error_steps(document),
         notes=[*notes_on_runs(document, show_all=show_all), *_notes_on_seeds(document)],
@@ -151,15 +155,11 @@ def gate_of_runs(document: SweepDocument) -> list[GateLine]:
         lines[MAX_FAILED_CHECKS:] = [GateLine(Verdict.FAIL, f"{len(others)} more failed", listed(others))]
     lines += [threshold_line(document, threshold) for threshold in document["thresholds"] if threshold["is_tried"]]
     if unknown := document["unknown"]:
-        lines.append(GateLine(Verdict.UNKNOWN, "no verdict", f"in {_count(unknown):,} of {total}"))
+        why = printable(first_clause(unknown[0]["why"]).removeprefix(f"{unknown[0]['cause']}: "))
+        lines.append(GateLine(Verdict.UNKNOWN, f"{_runs_text(document, _count(unknown))} undecided", why))
     if passed := document["passed_checks"]:
         lines.append(GateLine(Verdict.PASS, counted(len(passed), "other check" if failed else "check"), "no violation"))
     return lines
-
-
-def injected_line(document: SweepDocument) -> GateLine:
-    """Return the kinds of fault that had an effect. A search has no strip that would show them."""
-    return GateLine(None, "faults injected", listed(list(document["faults"])) or "none")
 
 
 def threshold_line(document: SweepDocument, threshold: SweptThreshold) -> GateLine:

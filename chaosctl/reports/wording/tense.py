@@ -60,5 +60,5 @@ def in_present_tense(sentence: str) -> str:
     """Return a sentence with the first verb of each main clause in the present tense."""
     if sentence[:1].isdigit():  # In "1 acknowledged write was lost", the first word of the table is no verb.
         return sentence
-    clauses = re.split(r"(, and |, but | and (?=\w+ed\b))", sentence)
+    clauses = re.split(r"(, and |, but |, so | and (?=\w+ed\b))", sentence)
     return "".join(_FIRST_VERB.sub(lambda verb: PRESENT_BY_PAST[verb[0]], clause, count=1) for clause in clauses)

@@ -16,6 +16,7 @@ import msgspec
 from chaosctl.analysis.facts.phases import Phases, side_label
 from chaosctl.analysis.metrics.clients import Window, availability_windows
 from chaosctl.analysis.metrics.consistency import checked_reads, lost_writes
+from chaosctl.analysis.shown_time import end_of_strip_ns
 from chaosctl.recording.files.search_documents import Series
 from chaosctl.recording.spans import Span
 from chaosctl.runner.result import RunResult
@@ -42,9 +43,10 @@ class Timeline(msgspec.Struct):
     def of(cls, run: RunResult, metrics: dict[str, float]) -> "Timeline":
         recording = run.recording
         phases = Phases.of(recording)
-        length_ns = window_length_ns(phases.end_ns)
-        count = math.ceil(phases.end_ns / length_ns)
-        timeline = cls(phases.end_ns, {})
+        end_ns = end_of_strip_ns(recording)
+        length_ns = window_length_ns(end_ns)
+        count = math.ceil(end_ns / length_ns)
+        timeline = cls(end_ns, {})
         for side in ("", *phases.named_sides):
             timeline.availability[side] = availability_windows(recording, count, side, length_ns=length_ns)
         for fault in phases.faults:
