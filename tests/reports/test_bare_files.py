@@ -65,7 +65,7 @@ def check_screen(simulated, pattern, condition, expected, system="nodes = 3"):
     assert reports_lost_writes == (condition in expected.loses_writes_under)
     if condition == "none":
         assert cell_of(run, "availability") == "100 %"
-    if condition == "delay" and cell_of(run, "latency-p50", "faults"):
+    if condition == "delay" and cell_of(run, "latency-p50", "during faults"):
         assert number(run, "latency-p50") >= 2 * 51
     if condition in ABSENCE_S:
         check_absence(run, expected.node_loss, condition)

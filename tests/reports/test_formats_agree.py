@@ -14,7 +14,9 @@ from chaosctl.reports.html import page
 from chaosctl.reports.html.index import write_index
 from chaosctl.reports.html.plots import Scale
 from chaosctl.reports.html.tracks import tracks_of
+from chaosctl.reports.screen.blocks import ValueTable
 from chaosctl.reports.screen.of_run import screen_of
+from chaosctl.reports.screen.table import NO_VALUE
 
 pytestmark = pytest.mark.thorough
 
@@ -62,7 +64,8 @@ def test_all_formats_agree_with_the_screen(simulated, seed):
     text, thresholds = draw_experiment(seed)
     run = simulated(text)
     screen = screen_of(run)
-    table_rows = screen.table.rows if screen.table else []
+    table = screen.table or ValueTable([], [])
+    table_rows = [(name, table.meanings.get(name, ""), *cells) for name, *cells in table.rows]
     rows = [*((line.name, line.value) for line in screen.gate), *table_rows, *screen.steps]
     assert [line.name for line in screen.gate if line.name in thresholds] == thresholds
 
@@ -96,7 +99,7 @@ def assert_details_have_the_values_of_the_table(run, screen):
     by_name = {name: dict(zip(headings, cells, strict=True)) for name, *cells in all_rows}
     for name, *cells in screen.table.rows:
         for heading, cell in zip(screen.table.headings, cells, strict=True):
-            if cell and name in by_name:  # A row of zeros is only named below that table.
+            if cell not in ("", NO_VALUE) and name in by_name:  # A row of zeros is only named below that table.
                 assert by_name[name][heading] == cell
 
     downtime, availability = (by_name[name]["whole run"] for name in ("downtime", "availability"))

@@ -176,7 +176,7 @@ def test_requests_that_wait_for_the_end_of_a_fault_count_as_an_outage(store):
     for at_ms in range(0, 10_000, 100):
         builder.call(at_ms, took_ms=2001 - at_ms if 1000 <= at_ms < 2000 else 2)
     run = store(builder, PASS)
-    assert [cell_of(run, "availability", heading) for heading in ("faults", "whole run")] == ["0 %", "100 %"]
+    assert [cell_of(run, "availability", heading) for heading in ("during faults", "whole run")] == ["0 %", "100 %"]
     assert range_of(cell_of(run, "downtime")) == pytest.approx((1, 1), abs=0.12)
 
 
@@ -194,7 +194,7 @@ def test_a_crash_of_the_majority_hits_the_voters(simulated):
         workload.rate = 20
         faults = [{{ kind = "crash", target = "majority", at = "500ms", duration = "1s" }}]
     """)
-    assert cell_of(run, "availability", "faults") == "0 %"
+    assert cell_of(run, "availability", "during faults") == "0 %"
 
 
 @pytest.mark.thorough

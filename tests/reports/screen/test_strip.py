@@ -72,7 +72,7 @@ def test_each_side_has_its_row_and_hides_no_other_fault(store):
     _everyone, majority, minority = strip_rows(run, "requests").values()
 
     assert positions(majority, 1) == positions(minority, 0) == positions(strip_rows(run, "fault")["partition"], 1)
-    assert cell_of(run, "availability", "faults") == "64 %"
+    assert cell_of(run, "availability", "during faults") == "64 %"
 
 
 def test_an_empty_run_has_no_strip(store):

@@ -70,9 +70,9 @@ def test_loss_evidence_names_the_nodes():
     result = parse_account("1:+20>1/120 2:-5>2/115", [[1, 20]], events=events).check("durability")
     assert result.why == "1 acknowledged write is lost."
     assert [evidence.text.partition(" at ")[0] for evidence in result.evidence] == [
-        "n1 acknowledged withdraw 2",
+        "n1 acknowledged withdraw #2",
         "n2 discarded writes of its own, and resynced from another node",
-        "n1 served a read without withdraw 2",
+        "n1 served a read without withdraw #2, and it never came back",
     ]
 
 

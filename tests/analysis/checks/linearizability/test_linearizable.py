@@ -120,7 +120,7 @@ def test_a_stale_read_is_explained():
     assert [item.text for item in result.evidence] == [
         "c0 wrote 1 through n1 at 0.010 s",
         "c1 wrote 2 through n1 at 0.030 s",
-        "c2 read 1 through n1 at 0.050 s",
+        "c2 read 1 through n1 at 0.050 s, a stale value",
     ]
     assert result.contradiction.instead == ["2"]
 
