@@ -3,6 +3,7 @@
 import pytest
 
 from chaosctl.reports.details.limits import untested_notes
+from tests.patterns.runs import with_faults
 
 pytestmark = pytest.mark.thorough
 
@@ -38,3 +39,10 @@ def test_a_minority_whose_clients_had_no_time_is_unknown_until_the_advice_is_fol
     assert run.verdict == "unknown"
     assert "Isolate n2 for at least 1.4 s" in run.why
     assert simulate(LEASE, 3, [isolate("n2", "1.4s")]).finished.verdict.checks["no-minority-progress"].result == "pass"
+
+
+def test_a_minority_was_asked_although_its_clients_went_on_to_other_nodes(simulate):
+    file = 'duration = "2s"\nsystem.pattern = "bully"\nworkload.rate = 20'
+    stop = {"target": "n3", "at": "1s", "duration": "500ms"}
+    faults = with_faults(stop | {"kind": "partition", "shape": "isolate"}, stop | {"kind": "pause"})
+    assert simulate(file, 3, [faults]).finished.verdict.checks["no-minority-progress"].result == "pass"

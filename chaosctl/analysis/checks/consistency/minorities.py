@@ -59,7 +59,7 @@ class NoMinorityProgress:
             for call in side.received(calls):
                 request_count += 1
                 # An answer after the partition has ended is fine: the node could reach a majority again.
-                if call.outcome == "ok" and call.last.time < side.end_ns:
+                if call.outcome == "ok" and call.last.node in side.nodes and call.last.time < side.end_ns:
                     return _report_minority_answer(recording, call, side)
 
         # The check has tested something only if a client sent a request to a minority, so a pass normally needs such a
@@ -84,13 +84,14 @@ class _Minority(NamedTuple):
     has_clients: bool
 
     def received(self, calls: list[Call]) -> list[Call]:
-        """Return the calls that began while this side must not serve, and that went only to nodes of this side.
+        """Return the calls that were first sent to this side while it must not serve.
 
-        `calls` must be sorted by the time at which they were sent.
+        A client that is rejected there tries other nodes, which is how a correct minority usually shows. `calls` must
+        be sorted by the time at which they were sent.
         """
         first = bisect_right(calls, self.start_ns, key=_sent_ns)
         stop = bisect_left(calls, self.end_ns, key=_sent_ns)
-        return [call for call in calls[first:stop] if call.nodes <= self.nodes]
+        return [call for call in calls[first:stop] if call.invoked.node in self.nodes]
 
 
 def _sent_ns(call: Call) -> int:
