@@ -10,14 +10,14 @@ to do distributed locking", 2016). The number of the leader's term is such a tok
 
 from bisect import bisect_right
 from operator import attrgetter
-from typing import ClassVar, NotRequired, TypedDict
+from typing import ClassVar
 
 from chaosctl.analysis.facts.leadership import (
     leader_counts_between,
     leader_failures,
     overlaps_of,
 )
-from chaosctl.analysis.facts.phases import ALL, FAULTS, FaultPeriod
+from chaosctl.analysis.facts.phases import ALL, FAULTS
 from chaosctl.analysis.metrics.failover import with_polling_precision
 from chaosctl.analysis.metrics.metric import (
     PHASES,
@@ -33,7 +33,7 @@ from chaosctl.recording.event_types.consensus import WorkWritten
 from chaosctl.recording.events import events_of
 from chaosctl.recording.files.measurements import MeasuredValue
 from chaosctl.recording.spans import intersect_spans, merge_spans, total_length_ns
-from chaosctl.support.units import NS_PER_S, to_ns
+from chaosctl.support.units import NS_PER_S
 
 
 class LeaderChanges:
@@ -107,7 +107,6 @@ class LeaderConvergenceTime:
 
     - Partitions that overlap, or follow each other without a pause, count as one.
     - The value is a lower bound if there was no single leader before the next partition or the end of the run.
-    - `extra.each` lists, for each partition, the remaining leader and the nodes that stepped down.
     """
 
     unit: ClassVar[str] = "s"
@@ -120,22 +119,9 @@ class LeaderConvergenceTime:
         if observed.recording.info.leader_event is None:
             return []
         phases = observed.phases
-        partitions = [fault for fault in phases.faults if fault.row.cuts]
-        partitioned_spans = merge_spans((fault.start_ns, fault.end_ns) for fault in partitions)
-        heals_ns = {end_ns for _, end_ns in partitioned_spans if end_ns < phases.end_ns}
-
-        convergences = []
-        waits = []
-        for partition in partitions:
-            if partition.end_ns in heals_ns:  # Otherwise another partition went on, or the run was over.
-                heals_ns.remove(partition.end_ns)  # Partitions that heal together count once.
-                convergence = _convergence_after(observed, partition)
-                convergences.append(convergence)
-                end_ns = partition.end_ns + to_ns(convergence["seconds"])
-                waits.append(Interval(partition.end_ns, end_ns, is_open="at_least" in convergence))
-        if not convergences:
-            return []
-        return [longest_duration(observed, waits, each=convergences)]
+        partitioned_spans = merge_spans((fault.start_ns, fault.end_ns) for fault in phases.faults if fault.row.cuts)
+        waits = [_convergence_after(observed, end_ns) for _, end_ns in partitioned_spans if end_ns < phases.end_ns]
+        return [longest_duration(observed, waits)] if waits else []
 
 
 class FencedWrites:
@@ -182,39 +168,13 @@ class UnfencedWrites:
         return counts_by_phase(observed, damaging_ns, samples=len(writes))
 
 
-class _Convergence(TypedDict):
-    """How the leadership settled after one partition. This is an entry of the metric's `extra.each`.
-
-    If exactly one leader remained, `leader` names it. Otherwise `at_least` is true, and `seconds` is a lower bound.
-    """
-
-    fault: str
-    seconds: float
-    stepped_down: list[str]
-    leader: NotRequired[str]
-    at_least: NotRequired[bool]
-
-
-def _convergence_after(observed: Observed, partition: FaultPeriod) -> _Convergence:
-    """Return how long after a partition one leader remained, which one, and which nodes stepped down."""
-    terms = observed.terms
-    healed_ns = partition.end_ns
+def _convergence_after(observed: Observed, healed_ns: int) -> Interval:
+    """Return the time after a partition until one leader remained. It is open if we stopped looking before that."""
     until_ns = _next_disruption_ns(observed, healed_ns)
-    counts = leader_counts_between(terms, healed_ns, until_ns)
+    counts = leader_counts_between(observed.terms, healed_ns, until_ns)
     # One leader may be followed by two again. The nodes have converged when the last time with two or none ends.
     converged_ns = max((count.end_ns for count in counts if count.leaders != 1), default=healed_ns)
-
-    stepped_down = {term.node for term in terms if term.is_over and healed_ns < term.end_ns <= converged_ns}
-    entry = _Convergence(
-        fault=partition.row.name,
-        seconds=(converged_ns - healed_ns) / NS_PER_S,
-        stepped_down=sorted(stepped_down),
-    )
-    if converged_ns == until_ns:  # They had not converged when we stopped looking.
-        entry["at_least"] = True
-    else:
-        entry["leader"] = next(term.node for term in terms if term.start_ns <= converged_ns < term.end_ns)
-    return entry
+    return Interval(healed_ns, converged_ns, is_open=converged_ns == until_ns)
 
 
 def _next_disruption_ns(observed: Observed, healed_ns: int) -> int:

@@ -56,8 +56,7 @@ class DetectionTime:
         """Return the longest time; nothing if there was nothing to detect."""
         detections = crash_detections(observed)
         if detections:  # The nodes are failure detectors.
-            mean_s = sum(detection.seconds for detection in detections) / len(detections)
-            return [longest_duration(observed, detections, mean_s=mean_s)]
+            return [longest_duration(observed, detections)]
         return _longest_reaction(observed, list(_leader_detections(observed)))
 
 

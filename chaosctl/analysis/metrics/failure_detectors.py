@@ -37,7 +37,7 @@ class MistakeRate:
         values = []
         for totals in _totals_by_phase(observed):
             per_second = totals.mistakes * NS_PER_S / totals.watched_ns
-            values.append(MeasuredValue(per_second, samples=1, phase=totals.phase, extra={"mistakes": totals.mistakes}))
+            values.append(MeasuredValue(per_second, samples=1, phase=totals.phase))
         return values
 
 

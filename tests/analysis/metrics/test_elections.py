@@ -41,7 +41,6 @@ def test_messages_per_election_counts_the_declared_types():
     run.message(1100, "n1", "n2", "delivered")
     metric = run.metric("messages-per-election")
     assert (metric.value, metric.samples) == (1.5, 2)
-    assert metric.extra["sent"] == {"vote": 2, "request_vote": 1}
 
 
 @pytest.mark.parametrize("types", [(), ("vote",)])
@@ -54,27 +53,19 @@ ISOLATE_N1 = {"groups": [["n1"], ["n2", "n3"]], "cuts": [["n1", "n2"], ["n2", "n
 
 
 @pytest.mark.parametrize(
-    ("events", "seconds", "leader", "stepped_down"),
+    ("events", "expected"),
     [
-        ([(2200, "n1", "stepped_down")], 0.2, "n2", ["n1"]),  # Two leaders until then.
-        ([(1500, "n1", "stepped_down")], 0, "n2", []),  # Converged before the partition healed.
-        (
-            [(2200, "n1", "stepped_down"), (2300, "n2", "stepped_down"), (2400, "n3", "became_leader")],
-            0.4,
-            "n3",
-            ["n1", "n2"],
-        ),
-        ([], 8, None, []),  # Two leaders until the end.
+        ([(2200, "n1", "stepped_down")], 0.2),  # Two leaders until then.
+        ([(1500, "n1", "stepped_down")], 0),  # Converged before the partition healed.
+        ([(2200, "n1", "stepped_down"), (2300, "n2", "stepped_down"), (2400, "n3", "became_leader")], 0.4),
+        ([], AtLeast(8)),  # Two leaders until the end.
     ],
 )
-def test_leader_convergence_lasts_from_the_heal_to_one_stable_leader(events, seconds, leader, stepped_down):
+def test_leader_convergence_lasts_from_the_heal_to_one_stable_leader(events, expected):
     run = with_leaders(Election(1300, "n2", term=2)).fault(1000, 2000, "partition", **ISOLATE_N1)
     for at_ms, node, event in events:
         run.event(at_ms, node, event, term=3)
-    metric = run.metric("leader-convergence-time")
-    [entry] = metric.extra["each"]
-    assert (metric.value, entry.get("leader"), entry["stepped_down"]) == (pytest.approx(seconds), leader, stepped_down)
-    assert ("at_least" in metric.extra) == (leader is None)
+    assert claim_of(run.metric("leader-convergence-time")) == expected
 
 
 @pytest.mark.parametrize("second_start_ms", [1500, 2000], ids=["overlapping", "back to back"])
@@ -163,4 +154,3 @@ def test_leader_convergence_is_observed_until_a_partition_or_a_fault_under_one_l
     run.fault(1000, 2000, "partition", **ISOLATE_N1).fault(start_ms, None, **fault)
     measured = run.metric("leader-convergence-time")
     assert claim_of(measured) == expected
-    assert measured.extra["each"][0].get("at_least", False) == measured.is_lower_bound

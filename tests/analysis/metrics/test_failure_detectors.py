@@ -80,12 +80,12 @@ def test_a_crash_is_detected_by_the_suspicion_that_lasts_until_the_restart(event
     assert claim(run, "detection-time") == expected
 
 
-@pytest.mark.parametrize(("down_ms", "expected", "mean_s"), [(400, 0.4, 0.3), (600, AtLeast(0.6), 0.4)])
-def test_an_unnoticed_crash_counts_if_it_outlasted_every_detection(down_ms, expected, mean_s):
+@pytest.mark.parametrize(("down_ms", "expected"), [(400, 0.4), (600, AtLeast(0.6))])
+def test_an_unnoticed_crash_counts_if_it_outlasted_every_detection(down_ms, expected):
     events = crash(1000, 2000) + suspicion(1200, 2000) + crash(3000, 4000) + suspicion(3400, 4000)
     run = monitored_run(*sorted(events, key=itemgetter(0)), *crash(5000, 5000 + down_ms))
     measured = run.metric("detection-time")
-    assert (claim_of(measured), measured.extra["mean_s"]) == (expected, pytest.approx(mean_s))
+    assert claim_of(measured) == expected
 
 
 def test_a_mistake_that_spans_two_phases_counts_once_and_lowers_the_accuracy_of_both():

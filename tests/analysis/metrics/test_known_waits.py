@@ -142,7 +142,6 @@ def test_a_crash_is_detected_when_the_last_monitor_suspects_it_for_good(random):
     measured = measure(run, "detection-time").find("detection-time")
     seen_ms = [min(truth_ms, restart_ms - crash_ms) for truth_ms in truths_ms.values()]
     assert_time(measured, max(seen_ms), is_lower_bound=inf in truths_ms.values())
-    assert measured.extra["mean_s"] == pytest.approx(sum(seen_ms) / 2000)
 
 
 # Transactions.
