@@ -259,7 +259,7 @@ def _counted_anomalies(run: StoredRun) -> dict[CountedAnomaly, Damage]:
         acknowledged_ns = (write.call.ended_ns for write in visibility.unreplicated)
         nodes = " or ".join(sorted(visibility.lagging_nodes))
         damage = Damage.of_cases(
-            acknowledged_ns, f"acknowledged {_noun(run)}", f"on the leader, but missing on {nodes}"
+            acknowledged_ns, f"acknowledged {_noun(run)}", f"on {visibility.holders}, but missing on {nodes}"
         )
         if visibility.is_guess:
             damage = replace(damage, is_lower_bound=True, times_ns=())

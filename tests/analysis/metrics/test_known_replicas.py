@@ -11,6 +11,7 @@ from typing import NamedTuple
 import pytest
 from hypothesis import given, settings
 
+from chaosctl.analysis.verdict.checking import judge_check
 from tests.analysis.metrics.run_builder import END_MS, RunBuilder
 from tests.analysis.metrics.truths import (
     NODES,
@@ -150,12 +151,16 @@ def test_each_lost_write_counts_for_its_phase_and_the_run(random):
     for write in store.writes:  # Some arrive only between two rounds of final reads.
         if write.outcome == "ok" and random.random() < 0.3:
             write.arrivals_ms["n2"] = FINAL_MS - 500
+        elif random.random() < 0.3:
+            write.arrivals_ms.update(n2=inf, n3=inf)
     store.read_at_random()
     store.read_everything(FINAL_MS - 1000, final=True)
     finals = store.read_everything(FINAL_MS, final=True)
-    lost = [write for write in store.acknowledged if any(write in read.missed for read in finals)]
+    lost = [write for write in store.acknowledged if sum(write in read.missed for read in finals) >= 2]
 
     metrics = measure(store.run, "lost-writes")
+    # A write that two of three nodes return is not lost, but the node that lacks it still fails the check.
+    assert (judge_check("durability", store.run.recording).result == "fail") == any(read.missed for read in finals)
     for phase in PHASES:
         measured = metrics.find("lost-writes", phase=phase)
         assert measured.value == sum(store.partition.is_in(phase, write.ended_ms) for write in lost)

@@ -5,28 +5,27 @@ read shows is not lost, but *unreplicated*, if the final read of another node mi
 
     add 1, ok     final read at the leader: [1]     final read at n2: []      1 is missing on n2
 
-With several leaders or none, no copy outranks the others, so the write counts as lost.
+With several leaders or none, no copy outranks the others, so the same holds for a write that most nodes still show.
 """
 
 from collections import defaultdict
 from dataclasses import replace
 
 from chaosctl.analysis.facts.leadership import terms_of
-from chaosctl.analysis.facts.visibility.accesses import Read, Visibility, Write, hashable_set
+from chaosctl.analysis.facts.visibility.accesses import Read, Visibility, Write, hashable_set, last_final_reads
 from chaosctl.recording.recording import Recording
 
 
 def with_unreplicated(recording: Recording, visibility: Visibility) -> Visibility:
-    """Move the lost writes that the only leader still has to `unreplicated`."""
+    """Move the lost writes that the only leader, or else most nodes, still have to `unreplicated`."""
     finals = [read for read in visibility.reads if read.call.invoked.final]
     if not visibility.lost or not finals:
         return visibility
     leader = _only_leader(recording, finals)
-    if leader is None:
-        return visibility
-
     leader_finals = [read for read in finals if read.call.node == leader]
-    if visibility.is_guess:
+    if leader is None:
+        kept = shown = _on_most_nodes(visibility, len(recording.info.nodes))
+    elif visibility.is_guess:
         kept = shown = _in_whole_sums(leader_finals, visibility.lost)
     else:
         shown = _returned_by(leader_finals, visibility.lost)
@@ -35,6 +34,7 @@ def with_unreplicated(recording: Recording, visibility: Visibility) -> Visibilit
         visibility,
         lost=visibility.lost - kept,
         unreplicated=kept,
+        holders="the leader" if leader else "most nodes",
         lagging_nodes=_nodes_behind(finals, kept) - {leader},
         unverified=visibility.unverified | (kept - shown),  # A newer value may hide a loss.
     )
@@ -51,6 +51,25 @@ def _only_leader(recording: Recording, finals: list[Read]) -> str | None:
     if len(terms) != 1 or (terms[0].is_over and terms[0].end_ns < end_ns):
         return None
     return terms[0].node
+
+
+def _on_most_nodes(visibility: Visibility, node_count: int) -> set[Write]:
+    """Return the lost writes that a final read misses, while those of more than half of all nodes do not."""
+    if not visibility.reads_whole_keys:
+        return set()
+    finals = last_final_reads(visibility.reads)
+    misses_by_key: defaultdict[str, list[set[Write]]] = defaultdict(list)
+    for read in finals:
+        misses_by_key[read.key].append(set(read.missed))
+
+    def is_shown(write: Write, missed: set[Write]) -> bool:
+        return not missed if visibility.is_guess else write not in missed  # A sum cannot show a single increment.
+
+    kept = set()
+    for write in visibility.lost & _missed_by(finals):
+        if 2 * sum(is_shown(write, missed) for missed in misses_by_key[write.key]) > node_count:
+            kept.add(write)
+    return kept
 
 
 def _returned_by(reads: list[Read], writes: set[Write]) -> set[Write]:
