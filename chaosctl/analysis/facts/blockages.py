@@ -4,10 +4,8 @@ A pattern names the roles that every write needs. While all nodes of such a role
 two of these roles, no write can be served: a *blockage*. If the only server is down for 2 s, so is the system.
 """
 
-from collections.abc import Sequence
-
 from chaosctl.analysis.facts.phases import FaultPeriod, Phases
-from chaosctl.recording.calls import Call, workload_calls
+from chaosctl.recording.calls import workload_calls
 from chaosctl.recording.recording import Recording, RunInfo, cached_per_recording
 from chaosctl.recording.spans import Span, merge_spans, overlapping_spans
 
@@ -18,15 +16,6 @@ def blockage_within(recording: Recording, gap: Span) -> Span | None:
     overlapping = overlapping_spans(_blockages(recording), gap)
     within = [span for span in overlapping if start_ns <= span[0] and span[1] <= end_ns]
     return max(within, key=lambda span: span[1] - span[0], default=None)
-
-
-def asked_stopped_node(call: Call, faults: Sequence[FaultPeriod]) -> bool:
-    """Return whether a request was sent only to its client's own node, while that was crashed or paused."""
-    for fault in faults:
-        stops_home = fault.row.fault.stops_node_as and call.home in fault.row.targets
-        if stops_home and fault.start_ns <= call.sent_ns < fault.end_ns:
-            return call.nodes == {call.home}
-    return False
 
 
 @cached_per_recording

@@ -35,6 +35,15 @@ def test_nothing_succeeds_without_a_needed_role_so_a_limit_of_the_same_length_fa
     assert 0.5 <= low <= threshold.value <= high
 
 
+@pytest.mark.rows(ci=1)
+@pytest.mark.thorough
+@pytest.mark.parametrize("pattern", ["two-phase-commit", "tcc", "saga"])
+def test_reads_that_need_no_coordinator_do_not_hide_that_it_was_stopped(simulate, pattern):
+    overrides = [with_faults(PAUSE | {"target": "coordinator"}), "workload.options.audits=0.5"]
+    [threshold] = simulate(f'{FILE}system.pattern = "{pattern}"', 1, overrides).finished.verdict.thresholds
+    assert (threshold.result, threshold.bound_f) == ("fail", "transfer")
+
+
 @pytest.mark.thorough
 def test_a_fault_that_leaves_one_node_of_each_needed_role_proves_nothing(simulate):
     run = simulate(

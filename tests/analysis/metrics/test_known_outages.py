@@ -95,6 +95,7 @@ def with_errors(requests, strays):
 
 
 @examples
+@example(Outage(500, 1601, "reject", ("write",)), Load(25, "bursts", (19, 1, 0), nodes=3, seed=4108), 200, [])
 @given(outages(), loads(), TIMEOUTS_MS, harmless_faults())
 def test_the_bounds_of_downtime_contain_the_truth(outage, load, timeout_ms, others):
     requests = load.requests()
@@ -202,6 +203,7 @@ def test_a_command_that_ends_an_outage_neither_shortens_it_nor_is_blamed(outage,
 
 
 @examples
+@example(Outage(500, 1300, "hold"), Load(25, latency_ms=100, jitter=0.4, seed=1), 250)  # It holds an overtaken request.
 @given(LONG_OUTAGES, loads(rate=25, arrivals="even", weights=(1, 0, 0)), st.sampled_from([250, 3900]))
 def test_a_command_that_causes_an_outage_is_blamed(outage, load, crash_end_ms):
     run = record(outage.hit(load.requests()), [Fault(200, crash_end_ms), command(outage.start_ms)])

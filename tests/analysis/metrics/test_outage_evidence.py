@@ -233,19 +233,17 @@ def test_without_a_quorum_the_system_is_down_if_most_clients_get_nothing(sides, 
 
 @pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
-    ("failed", "others", "verdict"),
+    ("failed", "others"),
     [
-        pytest.param(Request(2000, 2, "read", "n2"), "n1", "pass", id="a-read-at-the-dead-node"),
-        pytest.param(Request(2000, 2, "cas", "n2"), "n1", "unknown", id="a-write-at-the-dead-node"),
-        pytest.param(Request(2000, 2, "read", "n1"), "n2", "unknown", id="at-a-running-node"),
-        pytest.param(Request(600, 500, "read", "n2"), "n1", "unknown", id="hung-before-the-crash"),
-        pytest.param(Request(2000, 2, "read", "n2"), "n2", "unknown", id="at-the-only-node-that-gets-this-kind"),
+        pytest.param(Request(2000, 2, "read", "n2"), "n1", id="a-read-at-the-dead-node"),
+        pytest.param(Request(2000, 2, "cas", "n2"), "n1", id="a-write-at-the-dead-node"),
+        pytest.param(Request(2000, 2, "read", "n1"), "n2", id="at-a-running-node"),
     ],
 )
-def test_a_rare_kind_may_be_down_unless_it_only_reads_and_asked_a_dead_node(failed, others, verdict):
+def test_a_rare_kind_that_has_failed_may_have_been_down(failed, others):
     rare = [Request(500, 2, failed.f, others), failed.failed(), Request(3500, 2, failed.f, others)]
     run = record(drawn("") + rare, read_only=("read",)).fault(1000, 3000, targets=["n2"])
-    assert Measured("downtime", run).verdict(max=1) == verdict
+    assert Measured("downtime", run).verdict(max=1) == "unknown"
 
 
 @pytest.mark.parametrize(("others", "verdict"), [([], "pass"), ([Fault(1900, 2200, "pause")], "unknown")])

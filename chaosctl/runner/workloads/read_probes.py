@@ -1,0 +1,46 @@
+"""Fills in for the kinds of reads that the load sends too rarely to judge a limit on `downtime`.
+
+If a load has one audit in a second, a single audit that fails leaves two seconds in which audits may have been down. So
+whenever an operation is due, and no read of some kind has been sent for a quarter of the limit, a client sends such a
+read as a probe. It counts for the upper bound of downtime, and not for availability or latency.
+
+Only reads are probed, because an extra write would change the data, and could itself be lost.
+"""
+
+from collections import defaultdict
+from itertools import cycle
+from random import Random
+
+from chaosctl.experiment.model import Experiment
+from chaosctl.experiment.pattern_model import PatternExperiment
+from chaosctl.runner.workloads.workload import Invocation, Workload
+from chaosctl.support.units import to_ns
+
+PROBES_PER_LIMIT = 4
+"""The upper bound exceeds an outage by an interval at each end, so any outage of half the limit can still pass."""
+
+DRAWS = 200
+"""The probes are the reads among so many operations of the workload. A kind with a ratio of 2 % is hardly missed."""
+
+
+class ReadProbes:
+    """Chooses the probes of one run. There are none unless the file of a pattern has an upper limit on downtime."""
+
+    def __init__(self, experiment: Experiment, workload: Workload, random: Random) -> None:
+        limits_s = [each.max for each in experiment.expect.thresholds if each.metric == "downtime" and each.max]
+        self._interval_ns = to_ns(min(limits_s, default=0) / PROBES_PER_LIMIT)
+        # A read may name its node. We keep one read for each node, so that the nodes take turns.
+        reads_by_kind: defaultdict[str, dict[str | None, Invocation]] = defaultdict(dict)
+        if limits_s and isinstance(experiment, PatternExperiment):
+            for invocation in workload.examples(DRAWS, random):
+                if invocation.f in workload.read_only:
+                    reads_by_kind[invocation.f][invocation.node] = invocation
+        self._reads = {f: cycle(reads.values()) for f, reads in reads_by_kind.items()}
+        self._last_sent_ns = dict.fromkeys(self._reads, 0)
+
+    def due_with(self, invocation: Invocation, now_ns: int) -> list[Invocation]:
+        """Return the probes to send together with this operation of the load."""
+        self._last_sent_ns[invocation.f] = now_ns
+        silent = [f for f in self._reads if now_ns - self._last_sent_ns[f] > self._interval_ns]
+        self._last_sent_ns |= dict.fromkeys(silent, now_ns)
+        return [next(self._reads[f]) for f in silent]
