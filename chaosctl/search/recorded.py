@@ -22,6 +22,7 @@ from chaosctl.experiment.model import Experiment
 from chaosctl.recording.files.digests import unlist, writing
 from chaosctl.recording.files.folder import (
     CONTROLS_FILE,
+    DECIDING_FILE,
     EXPERIMENT_FILE,
     METRICS_FILE,
     VERDICT_FILE,
@@ -46,9 +47,9 @@ def judge_again(folder: Path, overrides: Sequence[str], *, write: bool) -> Store
     metrics = measure_all(run.recording, experiment.own_metrics)
     verdict = judge(run.recording, experiment.expect, subject.check_names, metrics)
     if overrides:  # The control runs were judged by the limits in the file.
-        run = msgspec.structs.replace(run, controls=())
+        run = msgspec.structs.replace(run, controls=(), deciding=None)
     if overrides and write:
-        unlist(folder, CONTROLS_FILE)
+        unlist(folder, CONTROLS_FILE, DECIDING_FILE)
     if write:
         with writing(folder, METRICS_FILE, VERDICT_FILE):
             write_json(folder / METRICS_FILE, metrics.as_json())

@@ -1,23 +1,26 @@
 """An ordinary file gets a verdict, and a recount from the history agrees with it."""
 
 import json
+import shlex
 from pathlib import Path
 
 import pytest
+from typer.testing import CliRunner
 
 import chaosctl
-from chaosctl.experiment.toml.overrides import apply_overrides
+from chaosctl.cli.app import app
 from chaosctl.experiment.values import toml_text
+from chaosctl.support.errors import ExitCode
 from tests.analysis.natural_files import natural_file
 from tests.analysis.recount import History
+from tests.reports.printed import suggested_commands
 
 pytestmark = pytest.mark.thorough
 
 ROUNDING = 0.002
 
 
-def run_file(file, settings=()):
-    apply_overrides(file, settings)
+def run_file(file):
     Path("e.toml").write_text("".join(f"{key} = {toml_text(value)}\n" for key, value in file.items()))
     return chaosctl.run("e.toml", simulate=True, results="results")
 
@@ -54,5 +57,6 @@ def test_a_recount_agrees_with_the_numbers_and_the_verdicts(number):
         may_fail = low < threshold["min"] + 0.01 if threshold["min"] else high >= threshold["max"]
         assert {"pass": may_pass, "fail": may_fail, "unknown": threshold["metric"] == "downtime"}[threshold["result"]]
 
-    if settings := verdict["settings"]:
-        assert run_file(file, settings).verdict != "unknown"
+    if run.verdict == "unknown":
+        decide, _more = suggested_commands(CliRunner().invoke(app, ["run", "--simulate", "e.toml"]).stdout)
+        assert CliRunner().invoke(app, shlex.split(decide)).exit_code in (ExitCode.PASSED, ExitCode.REGRESSED)

@@ -17,17 +17,20 @@ from collections.abc import Sequence
 
 from msgspec.structs import asdict
 
+from chaosctl.analysis.facts.leadership import leader_at, terms_of
 from chaosctl.analysis.facts.overloads import overloads_of
 from chaosctl.analysis.facts.phases import fault_periods
 from chaosctl.analysis.metrics.demand import demand_of
 from chaosctl.analysis.verdict.inconclusive_reason import CoverageGap
 from chaosctl.analysis.verdict.result import Advice, CheckResult, Verdict, untested
 from chaosctl.experiment.model import CLIENT_TIMEOUT_S
+from chaosctl.experiment.values import duration_text
+from chaosctl.faults.row import FaultRow
 from chaosctl.recording.calls import Call, calls_of, workload_calls
 from chaosctl.recording.event_types.runner import NeverAsked
 from chaosctl.recording.events import events_of
 from chaosctl.recording.recording import Recording
-from chaosctl.support.units import END_OF_TIME, NS_PER_MS, NS_PER_S
+from chaosctl.support.units import END_OF_TIME, NS_PER_MS, NS_PER_S, to_ns
 from chaosctl.support.user_code import is_user_file
 
 EXTENSION_FACTOR = 4
@@ -200,6 +203,33 @@ def longer_faults_advice(recording: Recording) -> Advice:
     return Advice(f"Let each fault last at least {math.ceil(needed_ns / NS_PER_MS)} ms, within `duration`.")
 
 
+def failover_advice(recording: Recording, limit_s: float) -> Advice | None:
+    """Return the advice for a leader that has outlasted its fault, or None if no fault has silenced a leader.
+
+    If the fault lasts beyond the limit and until the end of the run, the failover either happens or is too late.
+    """
+    for fault in fault_periods(recording, recording.info.end_ns):
+        leader = leader_at(terms_of(recording), fault.start_ns)
+        if leader and fault.row.silences_node and leader.node in fault.row.targets:
+            end_s = math.floor(max(recording.info.load_end_ns, fault.start_ns + to_ns(limit_s)) / NS_PER_S) + 1
+            lasting = setting_for_length(recording, fault.row, to_ns(end_s))
+            text = f'Let "{fault.row.name}" last longer than the limit, and until the end of the run.'
+            return Advice(text, (f"duration={end_s}s", *lasting) if lasting else ())
+    return None
+
+
+def setting_for_start(recording: Recording, row: FaultRow, start_ns: int) -> tuple[str, ...]:
+    """Return the argument of `--set` that moves a fault to a time, unless it waits for something else."""
+    if row.fault.when or row.fault.after:
+        return ()
+    return _fault_setting(recording, row, "at", start_ns)
+
+
+def setting_for_length(recording: Recording, row: FaultRow, length_ns: int) -> tuple[str, ...]:
+    """Return the argument of `--set` that lets a fault last this long."""
+    return _fault_setting(recording, row, "restart_after" if row.fault.ends_after() else "duration", length_ns)
+
+
 def capacity_advice(recording: Recording) -> Advice:
     """Return the advice for a simulated node that had too much work."""
     return Advice(f"Reduce {load_key(recording)}, or lower cpu.message.")
@@ -231,6 +261,14 @@ def unmatched_responses_clause(recording: Recording) -> str:
     count = sum(row.why == "never-asked" for row in recording.messages()) or len(unmatched)
     first = unmatched[0]
     return f": {count} responses matched no request, first from {first.node}: {first.line}"
+
+
+def _fault_setting(recording: Recording, row: FaultRow, key: str, time_ns: int) -> tuple[str, ...]:
+    """Return the argument of `--set` that changes a time of a fault, if the run knows its place in the file."""
+    names = recording.info.setup.fault_names
+    if row.name not in names:
+        return ()
+    return (f"faults[{names.index(row.name)}].{key}={duration_text(time_ns / NS_PER_S)}",)
 
 
 def _untested_with_advice(recording: Recording, why: str, advice: Advice, counts: dict[str, int]) -> CheckResult:

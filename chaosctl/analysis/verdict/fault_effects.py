@@ -17,10 +17,10 @@ from chaosctl.analysis.facts.chosen_values import (
 )
 from chaosctl.analysis.facts.node_lifetimes import nodes_down_at
 from chaosctl.analysis.facts.phases import fault_periods
+from chaosctl.analysis.verdict.advice import setting_for_length, setting_for_start
 from chaosctl.analysis.verdict.inconclusive_reason import CoverageGap
 from chaosctl.analysis.verdict.result import Advice
 from chaosctl.experiment.fault_table import POWER_CUT
-from chaosctl.experiment.values import duration_text
 from chaosctl.faults.fault import Fault
 from chaosctl.faults.link_faults import LinkFault
 from chaosctl.faults.node_faults import Crash, Disk
@@ -29,7 +29,6 @@ from chaosctl.recording.calls import calls_of
 from chaosctl.recording.event_types.runner import FileDamaged, NoFileDamaged, NotTried
 from chaosctl.recording.events import events_of, was_emitted
 from chaosctl.recording.recording import Recording
-from chaosctl.support.units import NS_PER_S
 
 MISSED_CALLS = {
     "slow": (
@@ -145,38 +144,36 @@ def _untouched(recording: Recording, history: _FaultHistory) -> CoverageGap:
     start = history.starts[0]
     if was_chosen_before(recording, start.time):
         why = "had no effect: it began after consensus, when the value was already chosen"
-        if any(row.time < start.time for row in recording.faults if row.phase == "applied"):
-            return history.gap(why, "Test it in a file of its own")  # Later proposals would miss the earlier fault.
+        first_ns = min(row.time for row in recording.faults if row.phase == "applied")
+        if first_ns < start.time:  # Later proposals would miss the earlier fault.
+            setting = setting_for_start(recording, start, first_ns)
+            return history.gap(why, "Let it begin together with the first fault", setting)
         return history.gap(why, advice_for_open_decision(start), settings_for_open_decision(start))
     if gap := _hidden_by_longer_stop(recording, history):
         return gap
     why = "had no effect: it affected no node and no message"
     if advice := history.last_row.why or history.fault.advice_for_effect():
-        is_by_chance = isinstance(history.fault, LinkFault) and history.fault.share() < 1
-        return history.gap(why, advice, _setting(recording, history, "probability=100%") if is_by_chance else ())
+        return history.gap(why, advice)
     sent_count = sum(start.time <= call.invoked.time <= history.last_row.time for call in calls_of(recording))
     return history.gap(f"{why}, while clients sent {count_text(sent_count, 'operation')}")
 
 
 def _hidden_by_longer_stop(recording: Recording, history: _FaultHistory) -> CoverageGap | None:
-    """Return the advice to outlast the fault that had already stopped the same nodes, if that one ends in time."""
+    """Return the advice to outlast the fault that had already stopped the same nodes, or else to come before it."""
     start, end_ns = history.starts[0], history.last_row.time
     for other in fault_periods(recording, recording.info.end_ns):
         stops_same_nodes = other.row.fault.stops_node_as and set(start.targets) <= set(other.row.targets)
-        is_around = other.start_ns <= start.time and end_ns <= other.end_ns < recording.info.load_end_ns
+        is_around = other.start_ns <= start.time and end_ns <= other.end_ns
         if history.fault.stops_node_as and other.row.name != history.name and stops_same_nodes and is_around:
-            key = "restart_after" if history.fault.ends_after() else "duration"
-            length_ns = (other.end_ns - start.time) + (end_ns - start.time)  # Its own length, after the other one.
-            setting = _setting(recording, history, f"{key}={duration_text(length_ns / NS_PER_S)}")
             why = f'had no effect: "{other.row.name}" had already stopped its target'
-            return history.gap(why, "Let it last longer than that fault", setting)
+            if other.end_ns >= recording.info.load_end_ns:
+                setting = setting_for_start(recording, start, other.start_ns // 2)
+                return history.gap(why, "Let it begin before that fault", setting)
+            length_ns = (other.end_ns - start.time) + (end_ns - start.time)  # Its own length, after the other one.
+            return history.gap(
+                why, "Let it last longer than that fault", setting_for_length(recording, start, length_ns)
+            )
     return None
-
-
-def _setting(recording: Recording, history: _FaultHistory, assignment: str) -> tuple[str, ...]:
-    """Return the argument of `--set` that changes a fault, if the run knows its place in the file."""
-    names = recording.info.setup.fault_names
-    return (f"faults[{names.index(history.name)}].{assignment}",) if history.name in names else ()
 
 
 def _type_never_sent(recording: Recording, fault: Fault) -> str:

@@ -12,6 +12,7 @@
                 history.jsonl, events.jsonl.gz, messages.jsonl.gz, faults.jsonl   what happened
                 verdict.json, metrics.json, baseline.json                         what follows from it
                 controls.json                                                     which faults a failure needs
+                deciding.json                                                     what decides an unknown run
                 digests.json                                                      ties these files together
                 reproduction.toml                                                 after a failure in `explore`
                 nodes/n1/stderr.log, stderr.times                                 what a node printed, and when
@@ -63,6 +64,8 @@ STEPS_FILE = "steps.json"
 """Only in a counterexample of `verify`: the steps with which `replay` repeats it."""
 CONTROLS_FILE = "controls.json"
 """Only after a failed simulation: how it ended without each of its faults."""
+DECIDING_FILE = "deciding.json"
+"""Only after an unknown simulation: the seed and the settings with which it gets a verdict."""
 BASELINE_FILE = "baseline.json"
 HTML_REPORT_FILE = "report.html"
 HTML_INDEX_FILE = "index.html"

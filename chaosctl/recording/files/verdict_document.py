@@ -149,7 +149,7 @@ class Rank(IntEnum):
 CountedAnomaly = Literal["lost-writes", "unreplicated-writes", "stale-reads"]
 """The kinds of damage that a run counts, whether or not a check forbids them.
 
-Each is the name of a metric, except "unreplicated-writes": those that the leader has at the end, and a replica lacks.
+Each is the name of a metric, except "unreplicated-writes": those that a replica lacks, although they are not lost.
 """
 
 
@@ -465,3 +465,13 @@ class ControlRun(msgspec.Struct, frozen=True, kw_only=True):
     """The results of the checks that had failed. A control run that did not finish has no results."""
     threshold: Verdict | None = None
     """The result of the first threshold that was missed, if no check has failed."""
+
+
+class DecidingRun(msgspec.Struct, frozen=True, kw_only=True):
+    """How to repeat an unknown simulation so that it gets a verdict."""
+
+    seed: int
+    settings: tuple[str, ...] = ()
+    """Further arguments of `--set`."""
+    verdict: Verdict
+    """The verdict of that repetition. It is unknown if no repetition that was tried has one."""

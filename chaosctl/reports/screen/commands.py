@@ -33,7 +33,9 @@ def _decide_command(run: StoredRun) -> str:
         return ""
     if verdict.disturbance and run.recording.complete and (factor := slowdown_advised(run.recording)):
         return rerun_command(run.folder / EXPERIMENT_FILE, "--slowdown", f"{factor:g}")
-    return decide_command(run, verdict.settings) if verdict.settings else ""
+    if tried := run.deciding:
+        return "" if tried.verdict is Verdict.UNKNOWN else decide_command(run, tried.seed, tried.settings)
+    return decide_command(run, run.metadata.get("seed", 0), verdict.settings) if verdict.settings else ""
 
 
 def _has_unknown_cause(run: StoredRun) -> bool:
