@@ -17,6 +17,7 @@ from itertools import chain
 from pathlib import Path
 from typing import NamedTuple, get_args
 
+from chaosctl.analysis.checks import DURABILITY
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.nemeses import default_slot_s, schedule_faults, untimed_faults
 from chaosctl.experiment.toml.dump import dump
@@ -26,6 +27,7 @@ from chaosctl.node.seeds import random_stream
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.result import RunResult
 from chaosctl.search.fault_sites import is_tolerated, operator_commands, single_faults
+from chaosctl.search.kept_thresholds import accepts_older_winners
 from chaosctl.search.seed_job import SeedJob, plan_of, workers_for
 from chaosctl.search.swarm import has_storms
 from chaosctl.search.sweep import Sweep, SweepOptions
@@ -114,6 +116,8 @@ def _note_coverage(state: Sweep, plan: Plan) -> None:
             state.leave_out(f'a manual failover by "{command}"', "no run sent that command")
     if state.experiment.network.ordered and not state.is_varied("network.ordered"):
         state.leave_out("reordering", "the links keep their order (network.ordered)")
+    if accepts_older_winners(state.experiment):
+        state.leave_out("durability in conflicts", f'an older write may win unless expect.checks names "{DURABILITY}"')
     if plan.subject.default_runtime != "simulation":
         return  # Only a simulated swarm chooses its faults by what the pattern claims to tolerate.
     if "crash-all" not in plan.subject.tolerates and not any("crash" in result.faults for result in state.results):

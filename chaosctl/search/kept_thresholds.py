@@ -2,10 +2,16 @@
 
 Most thresholds were chosen for the faults of the file, so a correct system may miss them under more or longer faults.
 But one that forbids damage altogether, such as `stale-reads == 0`, is an invariant, which no fault excuses.
+
+A store in which the last writer wins never promised to keep the newer of two conflicting writes, and chosen faults
+nearly always cause such a conflict. That loss would end each search before it reaches a bug, so it is accepted unless
+the file asks about lost writes.
 """
 
+from chaosctl.analysis.checks import DURABILITY
 from chaosctl.analysis.metrics import load
 from chaosctl.experiment.model import Experiment, Threshold
+from chaosctl.runner.subjects import subject_of
 
 DUAL_LEADER_TIME = "dual-leader-time"
 """A second leader damages no data by itself. But a file that allows it no time at all states an invariant too."""
@@ -16,7 +22,20 @@ CONTINUOUS_UNITS = ("share", "s")
 
 def for_chosen_faults(experiment: Experiment) -> Experiment:
     """Return the experiment with only the thresholds that forbid damage. It accepts the same losses."""
-    return experiment.without_thresholds(kept=filter(forbids_damage, experiment.expect.thresholds))
+    kept = experiment.without_thresholds(kept=filter(forbids_damage, experiment.expect.thresholds))
+    if not accepts_older_winners(experiment):
+        return kept
+    return kept.model_copy(update={"generated": kept.generated.model_copy(update={"accepts_older_winners": True})})
+
+
+def accepts_older_winners(experiment: Experiment) -> bool:
+    """Return whether a write may lose against an older one by design, and the file says nothing about lost writes."""
+    expect = experiment.expect
+    named = {*expect.checks, *expect.violates, *(threshold.metric for threshold in expect.thresholds)}
+    subject = subject_of(experiment)
+    if subject.pattern is None or named & {DURABILITY, "lost-writes"}:
+        return False
+    return "conflict" in subject.pattern.options(**subject.timeouts.node_options).why_writes_may_be_lost()
 
 
 def forbids_damage(threshold: Threshold) -> bool:

@@ -8,10 +8,12 @@ import pytest
 from typer.testing import CliRunner
 
 from chaosctl.cli.app import app
-from chaosctl.experiment.load import load_file
+from chaosctl.experiment.load import load, load_file
+from chaosctl.experiment.toml.dump import dump
 from chaosctl.patterns.transactions.two_phase_commit import TWO_PHASE_COMMIT
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.search.fault_sites import FaultSite, PlacedFault, single_faults
+from chaosctl.search.kept_thresholds import for_chosen_faults
 from chaosctl.search.pool.local import Pool
 from chaosctl.search.seed_job import SeedJob, SeedResult, plan_of, run_seed
 from chaosctl.support.errors import BadInput
@@ -237,3 +239,52 @@ def test_an_experiment_that_fails_without_faults_is_not_explored():
     with installed(next(mutant for mutant in MUTANTS if str(mutant) == "two-phase-commit.overdraws")):
         document = explore(shlex.quote(str(EXPERIMENTS["two-phase-commit/explore-doubled"])))
     assert (document["runs"], document["exit_code"]) == ({"no fault": 1}, 1)
+
+
+CONFLICT = """
+duration = "500ms"
+workload.script = [  # Their Lamport clocks are equal, so the higher node wins with the older write.
+    { at = "150ms", node = "n2", f = "write", value = [0, 1] },
+    { at = "200ms", node = "n1", f = "write", value = [0, 2] },
+    { at = "250ms", node = "n1", f = "write", value = [1, 3] },
+]
+system = { pattern = "eventual", options = { r = 1, w = 1 } }
+[[faults]]
+kind = "partition"
+groups = [["n1"], ["rest"]]
+at = "100ms"
+duration = "200ms"
+"""
+WIPE = '[[faults]]\nkind = "crash"\ntarget = "n1"\nat = "280ms"\nrestart_after = "50ms"\ndisk = "wipe"\n'
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    ("text", "verdict"),
+    [
+        (CONFLICT, "pass"),
+        (f'expect.checks = ["durability"]\n{CONFLICT}', "fail"),
+        (f'expect.thresholds = ["lost-writes == 0"]\n{CONFLICT}', "fail"),
+        (CONFLICT + WIPE, "fail"),
+    ],
+    ids=["by design", "check", "threshold", "another loss"],
+)
+def test_an_older_write_may_win_unless_the_file_asks_about_losses(text, verdict):
+    experiment = load(text, catalogue())
+    assert run_seed(SeedJob(dump(experiment), 1)).verdict == "fail"
+    assert run_seed(SeedJob(dump(for_chosen_faults(experiment)), 1)).verdict == verdict
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(("is_drawn", "verdict"), [("true", "pass"), ("false", "unknown")])
+def test_a_drawn_partition_need_not_meet_a_request_of_the_minority(is_drawn, verdict):
+    text = f"""
+    duration = "1s"
+    generated.drawn_faults = {is_drawn}
+    system.pattern = "raft-election"
+    workload.script = [{{ at = "900ms", node = "n1", f = "who-leads" }}]
+    faults = [{{ kind = "partition", groups = [["n1"], ["rest"]], at = "400ms", duration = "200ms" }}]
+    """
+    result = run_seed(SeedJob(text, 1))
+    assert result.verdict == verdict
+    assert "no-minority-progress" not in result.passed_checks

@@ -1,6 +1,7 @@
 """Decides whether the experiment file accepts the lost writes of a run, and which checks that waives.
 
 A file accepts a loss by an upper limit on `lost-writes`, or by a promise for the kind of stop that lost the write.
+A file of `explore` may also accept that a write loses against an older one (search/kept_thresholds.py).
 
 A lost write also violates other checks, such as `linearizable`, but only if a client happens to read its key in time.
 That luck must not decide the verdict. So a failed check runs again, on a history in which the keys with an accepted
@@ -21,6 +22,7 @@ from chaosctl.analysis.facts.phases import FaultPeriod, Phases
 from chaosctl.analysis.facts.visibility import KEYED_WORKLOADS, visibility_of
 from chaosctl.analysis.facts.visibility.accesses import Visibility, hashable_set
 from chaosctl.analysis.facts.visibility.registers import conflict_losers
+from chaosctl.analysis.facts.visibility.reported_losses import displaced_by_older
 from chaosctl.analysis.metrics.consistency import lost_writes
 from chaosctl.analysis.verdict.blame import damage_seen_ns
 from chaosctl.analysis.verdict.checking import judge_check
@@ -73,8 +75,15 @@ def _why_accepted(recording: Recording, causes: list[tuple[FaultPeriod, ...]]) -
     """Return a clause that quotes what accepts all lost writes, or "" if nothing does."""
     if lost_writes(recording).lost_count <= recording.info.contract.accepted_lost_writes:
         return "a threshold allows that many"
+    if recording.info.contract.accepts_older_winners and _have_all_lost_to_older(recording):
+        return "each lost against an older write by design"
     reasons = [_why_may_lose(fault, recording) for faults in causes for fault in faults]
     return reasons[0] if reasons and all(causes) and all(reasons) else ""
+
+
+def _have_all_lost_to_older(recording: Recording) -> bool:
+    visibility = visibility_of(recording)
+    return visibility.lost <= displaced_by_older(recording, visibility, _keys_with_loss(visibility))
 
 
 def _possible_causes(recording: Recording) -> dict[int, tuple[FaultPeriod, ...]]:

@@ -26,16 +26,23 @@ from chaosctl.support.units import NS_PER_S
 
 
 class _MinorityHasClients:
-    """The need that, if there are minorities, clients can send to one of them."""
+    """The need that, if there are minorities, clients can send to one of them.
+
+    If `explore` has drawn the faults, a client must have done so. Nobody has aimed such a partition at the clients, so
+    one that ends before their next request is no gap in the user's experiment.
+    """
 
     def unmet_in(self, recording: Recording) -> CheckResult | None:
         sides = list(_minority_sides(recording))
-        if not sides or any(side.has_clients for side in sides):
+        have_clients = any(side.has_clients for side in sides)
+        if not sides or (have_clients and not recording.info.setup.has_drawn_faults):
             return None
         calls = sorted(calls_of(recording), key=_sent_ns)
         if any(side.received(calls) for side in sides):  # A script or a failover may reach any node.
             return None
-        return not_applicable(recording, "No minority side has clients.")
+        return not_applicable(
+            recording, "No minority side got a request." if have_clients else "No minority side has clients."
+        )
 
 
 class NoMinorityProgress:

@@ -91,7 +91,7 @@ def _with_replacements(
     """
     surviving = with_ancestors(values_at_end, replacements)
     surviving_writes = _checkable_writes(seen, surviving, values_at_end)
-    displaced = _displaced_by_older(recording, seen, values_at_end).difference(surviving_writes)
+    displaced = displaced_by_older(recording, seen, values_at_end).difference(surviving_writes)
 
     # A write without a successor may still wait on a replica that no final read has asked. So it counts only if a disk
     # has lost data, or if a stale read has met it.
@@ -107,7 +107,7 @@ def _with_replacements(
     return Visibility(seen.writes, seen.reads, displaced.union(erased, missed_by_final_reads(seen.reads)))
 
 
-def _displaced_by_older(recording: Recording, seen: Visibility, keys_read_at_end: Container[str]) -> set[Write]:
+def displaced_by_older(recording: Recording, seen: Visibility, keys_read_at_end: Container[str]) -> set[Write]:
     """Return the acknowledged writes that lost against an older one, and those between the two, as a read would."""
     acknowledged = acknowledged_by_key(write for write in seen.writes if write.key in keys_read_at_end)
     displaced: set[Write] = set()
