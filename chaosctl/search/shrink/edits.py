@@ -3,18 +3,22 @@
 An *entry* is a fault or a step of the script. All times are in seconds.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from itertools import product
 from math import ceil, floor
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from chaosctl.experiment.fault_table import FaultTable
 from chaosctl.experiment.model import Experiment, ScriptStep
+from chaosctl.experiment.table import TableModel
 from chaosctl.experiment.values import Range
-from chaosctl.search.shrink.reduction import SCRIPT_PATH, with_value
+from chaosctl.search.shrink.reduction import SCRIPT_PATH, value_at, with_value
 
 Entry = TypeVar("Entry", FaultTable, ScriptStep)
 
 NS_DIGITS = 9
+
+REMOVED_NODE = object()
 
 
 def start_of(entry: FaultTable | ScriptStep) -> float:
@@ -46,6 +50,44 @@ def without_each_fault(experiment: Experiment) -> Iterator[Experiment]:
     faults = experiment.faults
     for index in range(len(faults)):
         yield with_faults(experiment, faults[:index] + faults[index + 1 :])
+
+
+def with_first_occurrences(experiment: Experiment) -> Experiment:
+    """Return the experiment in which each fault takes the first message or point that it selects, and not the `nth`."""
+    for number, key in product(range(len(experiment.faults)), ("when", "match")):
+        if value_at(experiment, ("faults", number, key, "nth")):
+            experiment = with_value(experiment, ("faults", number, key, "nth"), 1)
+    return experiment
+
+
+def with_only_nodes(experiment: Experiment, nodes: Sequence[str], kept: Sequence[str]) -> Experiment:
+    """Return the experiment with only the `kept` of its `nodes`, which take the first names.
+
+    The other nodes leave each list, such as a side of a partition. An entry that needs one of them is removed.
+    """
+    names = dict.fromkeys(nodes, REMOVED_NODE) | dict(zip(kept, nodes, strict=False))
+
+    def remaining(entries: Sequence[Entry]) -> list[Entry]:
+        renamed = [_renamed(entry, names) for entry in entries]
+        return [entry for entry in renamed if entry is not REMOVED_NODE]
+
+    smaller = with_value(experiment, ("system", "nodes"), len(kept))
+    if script := experiment.workload.script:
+        smaller = with_script(smaller, remaining(script) or [script[0].model_copy(update={"node": nodes[0]})])
+    return with_faults(smaller, remaining(experiment.faults))
+
+
+def _renamed(value: Any, names: Mapping[str, object]) -> Any:
+    """Return a value with the new names of its nodes, or REMOVED_NODE if it makes no sense without a removed one."""
+    if isinstance(value, str):
+        return names.get(value, value)
+    if isinstance(value, list) and value:
+        items = [_renamed(item, names) for item in value]
+        return [item for item in items if item is not REMOVED_NODE] or REMOVED_NODE
+    if isinstance(value, TableModel):
+        changed = {key: renamed for key, item in value if (renamed := _renamed(item, names)) != item}
+        return REMOVED_NODE if REMOVED_NODE in changed.values() else value.model_copy(update=changed)
+    return value
 
 
 def ended_after(experiment: Experiment, time_s: float) -> Experiment:

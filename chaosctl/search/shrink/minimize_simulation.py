@@ -9,12 +9,13 @@ entries come last:
 4. *Restage* the last few faults at the start of a run, with several seeds. Most bugs need nothing before them.
 5. Replace the load with a script, remove operations and faults, and close the idle gaps between those that remain.
 6. Replace what chance does to messages with faults on single messages (`single_messages.py`).
+7. Try other seeds with only the last few operations, and with only three of the nodes.
 
 The result is a local minimum: it needs each of its faults with its seed, but another seed may need fewer.
 """
 
 from collections.abc import Iterator
-from itertools import islice, product
+from itertools import combinations, islice, product
 from typing import NamedTuple
 
 from chaosctl.analysis.verdict.gravity import Gravity
@@ -42,7 +43,7 @@ FRACTIONS = (1 / 16, 1 / 8, 1 / 4, 1 / 2)
 """The parts of its duration after which a run is cut."""
 
 WINDOWS = (1, 2, 3, 5, 8)
-"""How many faults in a row are restaged as the whole incident."""
+"""How many faults or operations in a row are tried as the whole incident."""
 
 OVERLAPS = (2, 4, 8, 16)
 """How many operations are sent at once in place of the faults."""
@@ -69,6 +70,11 @@ MAX_KEPT_GAP_S = 0.1
 LUCKY_SEEDS = 4
 """With how many seeds we try to do without a fault that may only move the dice."""
 
+MAX_CHOICES_OF_NODES = 10
+"""All ways to choose three of five nodes, which are the most that a swarm picks."""
+
+FEWER_NODES_WORK = 2 * WORK_PER_S
+
 FEW_FAULTS = 3
 """This many faults on single messages explain more than one random fault does."""
 
@@ -88,6 +94,9 @@ def minimize(shrinker: Shrinker, work: float) -> bool:
                 _restage(shrinker, storm)
         _remove_entries(shrinker)
         _replace_chance(shrinker)
+        _remove_prelude(shrinker)
+        _remove_nodes(shrinker)
+        _remove_entries(shrinker)
         return True
     return False
 
@@ -230,7 +239,7 @@ def _remove_entries(shrinker: Shrinker) -> None:
         _cut(shrinker)
         _close_gaps(shrinker)
         _calm(shrinker)
-        _remove_nodes(shrinker)
+        shrinker.adopt_first(islice(_with_fewer_nodes(shrinker.experiment), 1))
         _remove_luck(shrinker)
         Reduction(shrinker.experiment, shrinker.adopt).remove_parts()
 
@@ -258,6 +267,18 @@ def _remove_luck(shrinker: Shrinker) -> None:
     shrinker.adopt_first(edits.with_seed_offset(*pair) for pair in product(smaller, range(LUCKY_SEEDS)))
 
 
+def _remove_prelude(shrinker: Shrinker) -> None:
+    """Try only the last operations. The earlier ones may only count up to the `nth` of a fault, or move the dice."""
+    experiment = shrinker.experiment
+    if not experiment.workload.script:  # No script has repeated the failure with this seed.
+        proposals = islice(scripted_proposals(with_constant_latency(experiment), shrinker.best.recording), 1)
+        shrinker.adopt_first(edits.with_seed_offset(*pair) for pair in product(proposals, range(LUCKY_SEEDS)))
+    experiment = edits.with_first_occurrences(shrinker.experiment)
+    script = experiment.workload.script
+    endings = [edits.with_script(experiment, script[-size:]) for size in WINDOWS if size < len(script)]
+    shrinker.adopt_first(edits.with_seed_offset(*pair) for pair in product(endings, range(LUCKY_SEEDS)))
+
+
 def _arm_sooner(shrinker: Shrinker) -> None:
     """Let each trigger wait from the start of the run. It then still fires if another change makes the run faster."""
     for number, fault in enumerate(shrinker.experiment.faults):
@@ -277,13 +298,26 @@ def _close_gaps(shrinker: Shrinker) -> None:
 
 
 def _remove_nodes(shrinker: Shrinker) -> None:
-    """Try the default number of nodes, unless the crashes could then hit more nodes than the pattern tolerates."""
-    experiment = shrinker.experiment
-    nodes = experiment.system.nodes
-    crash_count = sum(isinstance(fault, Crash) for fault in experiment.faults)
-    is_fair = crash_count <= 1 or "crash-all" in subject_of(experiment).tolerates
-    if isinstance(nodes, int) and nodes > DEFAULT_NODES and is_fair:
-        shrinker.adopt(with_value(experiment, ("system", "nodes"), DEFAULT_NODES))
+    """Try each choice of the default number of nodes, with several seeds, because the seed decides who leads."""
+    candidates = list(_with_fewer_nodes(shrinker.experiment))
+    with shrinker.limited_to(FEWER_NODES_WORK):
+        shrinker.adopt_first(
+            edits.with_seed_offset(each, seed) for seed, each in product(range(LUCKY_SEEDS), candidates)
+        )
+
+
+def _with_fewer_nodes(experiment: Experiment) -> Iterator[Experiment]:
+    """Yield the experiment on fewer nodes, unless the crashes could then hit more nodes than the pattern tolerates."""
+    count = experiment.system.nodes
+    if not isinstance(count, int) or count <= DEFAULT_NODES:
+        return
+    subject = subject_of(experiment)
+    choices = islice(combinations(subject.nodes, DEFAULT_NODES), MAX_CHOICES_OF_NODES)
+    candidates = [edits.with_only_nodes(experiment, subject.nodes, kept) for kept in choices]
+    for candidate in sorted(candidates, key=lambda each: -len(each.faults) - len(each.workload.script)):
+        crash_count = sum(isinstance(fault, Crash) for fault in candidate.faults)
+        if crash_count <= 1 or "crash-all" in subject.tolerates:
+            yield candidate
 
 
 def _replace_chance(shrinker: Shrinker) -> None:
