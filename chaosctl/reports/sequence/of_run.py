@@ -32,6 +32,7 @@ from chaosctl.reports.sequence.counterexample import CAPTION, CounterexampleDiag
 from chaosctl.reports.sequence.diagram import FAR_CLIENT, Diagram, Lifeline, Wall
 from chaosctl.reports.sequence.excerpt.choose import excerpt_of_check, excerpt_of_first_fault, excerpt_of_threshold
 from chaosctl.reports.sequence.excerpt.excerpt import Excerpt
+from chaosctl.reports.sequence.named_values import with_named_values
 from chaosctl.reports.sequence.notes import MAX_LOCAL_COMMIT_ENTRIES, Notes, commits_at_once
 from chaosctl.reports.sequence.priorities import DrawnStep, Priorities
 from chaosctl.reports.sequence.request import diagram_of_request
@@ -89,7 +90,9 @@ def trace_of(run: StoredRun) -> Diagram | None:
         return None
     names = [CLIENT, *info.nodes]
     steps = [step for _, step in _in_drawing_order(drawn, entries)]
-    return _whole_diagram(recording, names, trace.fitted(list(_on_lifelines(steps, names))), trace.CAPTION)
+    rows = trace.fitted(list(_on_lifelines(steps, names)))
+    named = with_named_values(rows)
+    return _whole_diagram(recording, names, named, trace.CAPTION if named == rows else trace.CAPTION_WITH_NAMES)
 
 
 def _of_one_incident(run: StoredRun) -> list[CheckResult]:

@@ -74,6 +74,8 @@ class Arrow(_Step):
     senders: tuple[str, ...]
     receivers: tuple[str, ...]
     label: str
+    client: str = ""
+    """In a trace, who sends or gets it on the lifeline that all clients share."""
     arrived_ns: int = 0
     """When it arrived, or 0 if no arrival is known."""
     lost: frozenset[str] = frozenset()
@@ -223,7 +225,7 @@ def _joined_notes(row: Note, step: Note) -> Note | None:
 
 
 def _joined_arrows(row: Arrow, step: Arrow) -> Arrow | None:
-    if (row.label, row.remark, row.is_periodic) != (step.label, step.remark, step.is_periodic):
+    if (row.text, row.client, row.is_periodic) != (step.text, step.client, step.is_periodic):
         return None
     if row.is_distinct and row.senders != step.senders:
         return None

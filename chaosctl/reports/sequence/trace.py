@@ -4,8 +4,10 @@ Other diagrams choose a few steps, and label each with a few words. But a bug ma
 as the log position of a candidate that must not get a vote. Shrinking has already removed what the failure does not
 need, so a trace leaves out only these:
 
-- What the evidence cannot depend on, because no chain of messages leads from it to the evidence: see `_causal_past`.
-- *Repeats*: steps that equal an earlier one, and that lead to nothing new.
+- What the evidence cannot depend on, because no chain of messages leads from it to the evidence: see `_CausalPast`.
+- *Repeats*: steps that equal an earlier one, and that lead to nothing new. Of rounds that differ only in a counter, as
+  the renewals of a lease do, the last one stays, because later steps rely on it.
+- The messages of the *start-up*, which ends with the first fault or request. Its events show the state that it leaves.
 - Heartbeats and polls, but for those that a step reacts to, and the last ones of a node before its evidence.
 - The work for other operations than those of the evidence, where the failure does not need it: see `_unneeded`.
 - If more than MAX_ROWS remain, those farthest from the evidence, its causes and the faults. A fold counts them.
@@ -16,7 +18,7 @@ from collections import Counter, defaultdict
 from collections.abc import Hashable, Iterator, Sequence
 from dataclasses import replace
 from functools import cached_property
-from itertools import groupby, pairwise
+from itertools import groupby, pairwise, takewhile
 from typing import Any
 
 from chaosctl.analysis.facts.balances import final_audits, opening_balances
@@ -37,17 +39,22 @@ from chaosctl.reports.sequence.excerpt.trail import Trail
 from chaosctl.reports.sequence.notes import Notes, event_kind
 from chaosctl.reports.sequence.steps import Arrow, Note, Step, StepRank, join
 from chaosctl.reports.sequence.threads import Action, Delivered, Emitted, Entry, TracedMessage, threads_of
-from chaosctl.reports.sequence.words import ENVELOPE_FIELDS, full_event_words, full_message_words, request_words
+from chaosctl.reports.sequence.tracing import MIN_PERIODIC_ROUNDS
+from chaosctl.reports.sequence.words import (
+    ENVELOPE_FIELDS,
+    FSYNCED,
+    full_event_words,
+    full_message_words,
+    request_words,
+)
 from chaosctl.reports.wording.formatting import join_nonempty, time_text
 from chaosctl.support.text import printable
 from chaosctl.support.units import END_OF_TIME, to_ns
 
 MAX_ROWS = 80
 
-CAPTION = (
-    '"!" marks evidence. A row is drawn when its first node sends, or ends its fsync. '
-    "`chaosctl report --transcript` has the repeats and all other steps."
-)
+CAPTION = '"!" marks evidence. `chaosctl report --transcript` has all other steps.'
+CAPTION_WITH_NAMES = '"!" marks evidence, and $1 names a value. See `chaosctl report --transcript`.'
 
 
 class TraceSteps:
@@ -68,24 +75,48 @@ class TraceSteps:
         self._causes = set(self._causes_of_evidence(recording, entries, scopes))
         self._threads = self._threads_to_follow(recording, scopes[0])
         self._notes = _notes_of_whole_run(recording, entries, scopes[0])
+        self._audits = set(self._final_audits(recording))
+        self._past: _CausalPast | None = None
+        # If the check has waited in vain, a step is missing, and any other step may show what happened instead.
+        if self._cited and not self._evidence[0].is_overdue:
+            self._past = _CausalPast(self._cited | self._audits | self._causes, entries)
         self._shown, self._repeated = self._choose_steps(run, entries)
+        self._triggers = {action.row.cause for action in self._shown}
         self._overtaken = _overtaken(entries, self._shown)
 
     def _choose_steps(self, run: StoredRun, entries: Sequence[Entry]) -> tuple[set[Action], set[Action]]:
-        """Return the actions that get a step, and the first occurrences of those that get none."""
-        audits = set(self._audits(run.recording))
-        findings = self._cited | audits
-        unneeded = set(self._unneeded(run.experiment.generated.healthy_load))
+        """Return the actions that get a step, and those of them that stand for repeats without one."""
+        unneeded = {*self._unneeded(), *self._messages_of_start_up(entries)}
         heartbeats: set[Action] = set()
-        # If the check has waited in vain, a step is missing, and any other step may show what happened instead.
-        if self._cited and not self._evidence[0].is_overdue:
-            unneeded |= set(self._actions) - _causal_past(findings | self._causes, entries)
-            heartbeats = set(filter(self._is_heartbeat, self._actions))
-        first_of = _first_occurrences(entries, unneeded)
-        news = {action for action, first in first_of.items() if action is first} - heartbeats
-        news |= _last_heartbeats(heartbeats, self._cited - audits, entries)
-        shown = (_with_their_triggers(news, self._actions) - unneeded) | self._causes | findings
-        return shown, {first for action, first in first_of.items() if action not in shown}
+        if self._past:
+            unneeded.update(action for action in self._actions if not self._may_have_mattered(action, self._past))
+            heartbeats = {each for each in self._actions if isinstance(each, TracedMessage) and each.is_periodic}
+        turns = self._cited | {action for action in self._actions if action.name == self._info.leader_event}
+        stand_ins = _stand_ins(entries, unneeded, turns)
+        unneeded.update(self._healthy_work(run.experiment.generated.healthy_load))  # Its later repeats are no news.
+        news = {action for action, stand_in in stand_ins.items() if action is stand_in} - heartbeats - unneeded
+        news |= _last_heartbeats(heartbeats, self._cited - self._audits, entries)
+        shown = (_with_their_triggers(news, self._actions) - unneeded) | self._causes | self._cited | self._audits
+        return shown, {stand_in for action, stand_in in stand_ins.items() if action not in shown}
+
+    def _may_have_mattered(self, action: Action, past: "_CausalPast") -> bool:
+        """Return whether an action precedes the evidence, and if it is a message, whether its fate may have counted."""
+        if not past.has(action.node, action.row.time):
+            return False
+        if isinstance(action, Emitted) or action.thread in self._threads or self._has_client(action):
+            return True
+        for copy in action.round.messages:  # A broadcast is shown whole.
+            is_missed = copy.delivered_ns is None or copy.is_late
+            if copy.sender == action.sender and (is_missed or past.has(copy.receiver, copy.delivered_ns or 0)):
+                return True
+        return False
+
+    def _messages_of_start_up(self, entries: Sequence[Entry]) -> list[Action]:
+        """Return the messages before the first fault or request, unless there is evidence in that time."""
+        before = list(takewhile(_is_of_start_up, entries))
+        if not self._cited or any(entry in self._cited for entry in before if isinstance(entry, Action)):
+            return []
+        return [entry for entry in before if isinstance(entry, TracedMessage)]
 
     def steps_of(self, entry: Entry) -> Iterator[Step]:
         match entry:
@@ -129,8 +160,12 @@ class TraceSteps:
                 yield message
 
     def _threads_to_follow(self, recording: Recording, scope: ExcerptScope) -> set[int]:
-        """Return the operations of the evidence and of its causes, all of whose work is shown."""
+        """Return the operations of the evidence and of its causes, all of whose work is shown.
+
+        One final read shows how the nodes get its response. Of the others, the responses are enough.
+        """
         threads = {*self._cited_calls, *threads_of(self._causes), *calls_behind_reads(recording, scope)}
+        threads.difference_update(sorted(threads & self._final_reads)[1:])
         if not self._cited and scope.evidence.is_overdue:  # The system is stuck, and a failed request shows where.
             failed = [call.invoked.index for call in workload_calls(recording) if call.outcome != "ok"]
             threads.update(failed[-1:])
@@ -139,32 +174,34 @@ class TraceSteps:
     def _has_client(self, action: Action) -> bool:
         return isinstance(action, TracedMessage) and not {action.sender, action.receiver}.issubset(self._info.nodes)
 
-    def _unneeded(self, healthy_load_s: Sequence[float]) -> Iterator[Action]:
+    def _unneeded(self) -> Iterator[Action]:
         """Yield the actions that cannot explain the failure. None belongs to an operation of the evidence."""
-        reads_ns = min(
-            (each.row.time for each in self._actions if each.thread in self._final_reads), default=END_OF_TIME
-        )
-        end_ns = min(reads_ns - 1, max(evidence.seen_ns for evidence in self._evidence))
-        healthy_ns = range(0)
-        if healthy_load_s:
-            healthy_ns = range(to_ns(min(healthy_load_s)), min(reads_ns, to_ns(max(healthy_load_s))))
-        if any(action.row.time in healthy_ns for action in self._cited | self._causes):
-            healthy_ns = range(0)
-
+        reads_ns = [action.row.time for action in self._actions if action.thread in self._final_reads]
+        end_ns = min(min(reads_ns, default=END_OF_TIME) - 1, max(evidence.seen_ns for evidence in self._evidence))
         for action in self._actions:
-            if action.thread in self._threads:
-                continue
-            is_too_late = action.row.time > end_ns
-            # The requests of the healthy load (search/shrink/regression.py) stay, because the final data shows them.
-            is_healthy_work = action.row.time in healthy_ns and not self._has_client(action)
             is_of_unshrunk_load = action.thread is not None and not self._info.load.is_scripted
-            if is_too_late or is_healthy_work or is_of_unshrunk_load:
+            if action.thread not in self._threads and (action.row.time > end_ns or is_of_unshrunk_load):
                 yield action
 
-    def _is_heartbeat(self, action: Action) -> bool:
-        return isinstance(action, TracedMessage) and action.name in self._info.vocabulary.periodic_messages
+    def _healthy_work(self, healthy_load_s: Sequence[float]) -> list[Action]:
+        """Return what the nodes did during the healthy load (search/shrink/regression.py), if that is no evidence.
 
-    def _audits(self, recording: Recording) -> Iterator[Action]:
+        If a final read is evidence, the requests stay, because its data shows them.
+        """
+        if not healthy_load_s:
+            return []
+        healthy_ns = range(to_ns(min(healthy_load_s)), to_ns(max(healthy_load_s)))
+        during = [
+            each for each in self._actions if each.row.time in healthy_ns and each.thread not in self._final_reads
+        ]
+        if not (self._cited | self._causes).isdisjoint(during):
+            return []
+        work = [action for action in during if action.thread not in self._threads]
+        if self._cited_calls.isdisjoint(self._final_reads):
+            return work
+        return [action for action in work if not self._has_client(action)]
+
+    def _final_audits(self, recording: Recording) -> Iterator[Action]:
         """Yield the responses to all final audits if one is cited, because the wrong balance may be in any of them."""
         audits = {audit.call.invoked.index for audit in final_audits(recording)}
         if audits & self._cited_calls:
@@ -207,21 +244,22 @@ class TraceSteps:
         sender, receiver = (end if end in self._info.nodes else CLIENT for end in (message.sender, message.receiver))
         remarks = []
         if message.is_late or message in self._overtaken:
-            remarks.append("arrives later")
+            remarks.append(f"arrives {time_text(message.delivered_ns or 0)}")
         elif message.delivered_ns is None and not message.lost_because:
             remarks.append("never arrives")
         if message in self._repeated and not message.is_periodic:
             remarks.append("repeats")
-        if self._has_client(message) and message.thread in self._final_reads:
-            remarks.append("final")
-        label = full_message_words(message.name, self._fields_of(message))
+        client = ""
         if self._has_client(message):  # All clients share one lifeline, and their requests may overlap.
-            label = printable(f"{message.sender if sender == CLIENT else message.receiver}'s {label}")
+            client = message.sender if sender == CLIENT else message.receiver
+        if client and message.thread in self._final_reads:  # It is none of the requests that a report counts.
+            client = "final check"
         return Arrow(
             time_ns=message.row.time,
             senders=(sender,),
             receivers=(receiver,),
-            label=label,
+            label=full_message_words(message.name, self._fields_of(message)),
+            client=client,
             arrived_ns=message.delivered_ns or 0,
             lost=frozenset([receiver] if message.lost_because else []),
             remark=", ".join(remarks),
@@ -251,12 +289,15 @@ class TraceSteps:
         return {**message.fields, "balances": changed, "unchanged": len(balances) - len(changed)}
 
     def _of_arrival(self, delivery: Delivered) -> Iterator[Arrow]:
-        """Yield a second arrow for a message that arrives again, late, or out of order."""
+        """Yield a second arrow for a message that arrives again, or to whose late arrival a shown step reacts."""
         message = delivery.message
-        if delivery.is_duplicate or message.is_late or message in self._overtaken:
-            what = "a duplicate arrives" if delivery.is_duplicate else "arrives now"
-            remark = f"{what}, sent at {time_text(message.row.time)}"
-            yield replace(self._of_message(message), time_ns=delivery.time_ns, remark=remark)
+        if self._past and not self._past.has(message.receiver, delivery.time_ns):
+            return
+        is_out_of_order = message.is_late or message in self._overtaken
+        if delivery.is_duplicate or (is_out_of_order and message.row.id in self._triggers):
+            label = printable(f"{message.name} arrives again" if delivery.is_duplicate else f"{message.name} arrives")
+            remark = f"sent at {time_text(message.row.time)}"
+            yield replace(self._of_message(message), time_ns=delivery.time_ns, label=label, remark=remark)
 
     def _of_missing_response(self, row: Operation) -> Iterator[Note]:
         call = self._calls.get(row.index)
@@ -271,7 +312,7 @@ class TraceSteps:
 
 def fitted(steps: Sequence[Step]) -> list[Step]:
     """Join equal steps of several nodes, and fold all but the MAX_ROWS that are nearest to a turning point."""
-    rows = join(steps)
+    rows = _with_one_row_per_instant(join(steps))
     turning_points = [position for position, row in enumerate(rows) if row.rank.is_turning_point] or [0]
 
     def remoteness(position: int) -> tuple[StepRank, int]:
@@ -290,15 +331,41 @@ def fitted(steps: Sequence[Step]) -> list[Step]:
     return result
 
 
+def _with_one_row_per_instant(steps: Sequence[Step]) -> list[Step]:
+    """Join the ordinary events that the same nodes report at once, such as "enters term 2; votes for n1"."""
+    rows: list[Step] = []
+    for key, group in groupby(steps, key=_instant_of):
+        part = list(group)
+        if key is None or len(part) == 1:
+            rows += part
+            continue
+        texts = [step.text for step in part]
+        text = "; ".join(texts)
+        if all(each.endswith(FSYNCED) for each in texts):
+            text = "; ".join(each.removesuffix(FSYNCED) for each in texts) + " (all fsynced)"
+        rank = min(step.rank for step in part)
+        rows.append(Note(time_ns=part[0].time_ns, lifelines=part[0].lifelines, text=text, rank=rank))
+    return rows
+
+
+def _instant_of(step: Step) -> Hashable:
+    """Return the nodes and the time of an ordinary event, or None for a step that needs a row of its own."""
+    if isinstance(step, Note) and step.kind == "event" and not step.is_evidence and CLIENT not in step.lifelines:
+        return frozenset(step.lifelines), step.time_ns
+    return None
+
+
 def step_sentence(step: Step) -> str:
     """Return a step with its actors, such as "n1 -> n2 (lost: n3): prepare gid=c1-1"."""
     if isinstance(step, Arrow):
-        reached = ", ".join(name for name in step.receivers if name not in step.lost)
-        lost = ", ".join(name for name in step.receivers if name in step.lost)
+        names = {name: name for name in step.lifelines} | {CLIENT: step.client}
+        senders = ", ".join(names[name] for name in step.senders)
+        reached = ", ".join(names[name] for name in step.receivers if name not in step.lost)
+        lost = ", ".join(names[name] for name in step.receivers if name in step.lost)
         receivers = join_nonempty(" ", reached, f"(lost: {lost})" if lost else "")
-        actors = f"{', '.join(step.senders)} -> {receivers}"
+        actors = f"{senders} -> {receivers}"
     else:
-        actors = ", ".join(step.lifelines)
+        actors = ", ".join(name for name in step.lifelines if name != CLIENT)  # Its text names the client.
     sentence = f"{printable(actors)}: {step.text}" if actors else step.text
     return f"! {sentence}" if step.is_evidence else sentence
 
@@ -317,25 +384,26 @@ def _input_before_exit(recording: Recording, deliveries: Sequence[Delivered]) ->
                 return
 
 
-def _causal_past(evidence: set[Action], entries: Sequence[Entry]) -> set[Action]:
-    """Return the actions that happened before the evidence in Lamport's sense, so that they may have influenced it.
+class _CausalPast:
+    """What happened before the evidence in Lamport's sense, so that it may have influenced the evidence.
 
     These are the earlier actions of its nodes, the messages that those nodes had received, and so on from there.
     """
-    until_ns: dict[str, int] = {}
 
-    def extend(node: str, time_ns: int) -> None:
-        until_ns[node] = max(time_ns, until_ns.get(node, time_ns))
+    def __init__(self, evidence: set[Action], entries: Sequence[Entry]) -> None:
+        self._until_ns: dict[str, int] = {}
+        for action in evidence:
+            self._extend(action)
+        for entry in reversed(entries):
+            if isinstance(entry, Delivered) and self.has(entry.message.receiver, entry.time_ns):
+                self._extend(entry.message)
 
-    for action in evidence:
-        extend(action.node, action.row.time)
-    deliveries = [entry for entry in entries if isinstance(entry, Delivered)]
-    for delivery in reversed(deliveries):
-        message = delivery.message
-        if delivery.time_ns <= until_ns.get(message.receiver, -END_OF_TIME):
-            extend(message.sender, message.row.time)
-    actions = (entry for entry in entries if isinstance(entry, Action))
-    return {action for action in actions if action.row.time <= until_ns.get(action.node, -END_OF_TIME)}
+    def has(self, node: str, time_ns: int) -> bool:
+        return time_ns <= self._until_ns.get(node, -END_OF_TIME)
+
+    def _extend(self, action: Action) -> None:
+        if not self.has(action.node, action.row.time):
+            self._until_ns[action.node] = action.row.time
 
 
 def _last_heartbeats(heartbeats: set[Action], evidence: set[Action], entries: Sequence[Entry]) -> set[Action]:
@@ -358,6 +426,11 @@ def _last_heartbeats(heartbeats: set[Action], evidence: set[Action], entries: Se
     return set(last_by_link.values())
 
 
+def _is_of_start_up(entry: Entry) -> bool:
+    is_fault = isinstance(entry, FaultRow) and entry.phase == "applied"
+    return not is_fault and not isinstance(entry, Operation)
+
+
 def _has_arguments(message: TracedMessage) -> bool:
     return not ENVELOPE_FIELDS.issuperset(message.fields)
 
@@ -373,27 +446,37 @@ def _stays_in_node(message: TracedMessage) -> bool:
 # Repeats.
 
 
-def _first_occurrences(entries: Sequence[Entry], unneeded: set[Action]) -> dict[Action, Action]:
-    """Map each needed action to the one that it repeats, or else to itself.
+def _stand_ins(entries: Sequence[Entry], unneeded: set[Action], turns: set[Action]) -> dict[Action, Action]:
+    """Map each needed action to the one that stands for it and its repeats, which may be itself.
 
     A heartbeat repeats the last one on its link, if they are equal. Any other action repeats the first equal one since
-    a fault last began or ended.
+    a fault last began or ended. If it has a counter, the last one before the next fault or `turn` stands for it.
     """
-    counters = _counters([entry for entry in entries if isinstance(entry, TracedMessage) and entry.is_periodic])
-    first_by_content: dict[Hashable, Action] = {}
+    counters = _counters([entry for entry in entries if isinstance(entry, Action)])
+    counted_names = {name for name, _key in counters}
+    fault_count = turn_count = 0
     last_by_link: dict[Hashable, Action] = {}
-    first_of: dict[Action, Action] = {}
+    series: defaultdict[Hashable, list[Action]] = defaultdict(list)
+    stand_ins: dict[Action, Action] = {}
     for entry in entries:
         if isinstance(entry, FaultRow) and entry.phase in ("applied", "healed"):
-            first_by_content.clear()
-        elif isinstance(entry, TracedMessage) and entry.is_periodic and entry not in unneeded:
+            fault_count += 1
+        if not isinstance(entry, Action) or entry in unneeded:
+            continue
+        content = _content(entry, counters)
+        if isinstance(entry, TracedMessage) and entry.is_periodic:
             link = entry.sender, entry.receiver, entry.name
-            if link not in last_by_link or _content(last_by_link[link], counters) != _content(entry, counters):
+            if link not in last_by_link or _content(last_by_link[link], counters) != content:
                 last_by_link[link] = entry
-            first_of[entry] = last_by_link[link]
-        elif isinstance(entry, Action) and entry not in unneeded:
-            first_of[entry] = first_by_content.setdefault(_content(entry, counters), entry)
-    return first_of
+            stand_ins[entry] = last_by_link[link]
+        else:
+            series[content, fault_count, turn_count if entry.name in counted_names else 0].append(entry)
+        turn_count += entry in turns
+
+    for actions in series.values():
+        stand_in = actions[-1] if actions[0].name in counted_names else actions[0]
+        stand_ins |= dict.fromkeys(actions, stand_in)
+    return stand_ins
 
 
 def _content(action: Action, counters: set[tuple[str, str]]) -> Hashable:
@@ -415,16 +498,22 @@ def _content(action: Action, counters: set[tuple[str, str]]) -> Hashable:
     )
 
 
-def _counters(heartbeats: Sequence[TracedMessage]) -> set[tuple[str, str]]:
-    """Return each type of heartbeat with its fields that change more often than not, as a sequence number does."""
+def _counters(actions: Sequence[Action]) -> set[tuple[str, str]]:
+    """Return each type of routine action with its fields that change more often than not, as a sequence number does."""
     by_link = defaultdict(list)
-    for message in heartbeats:
-        by_link[message.sender, message.receiver, message.name].append(message)
+    for action in actions:
+        receiver = action.receiver if isinstance(action, TracedMessage) else ""
+        if action.thread is None or action.row.timer:
+            by_link[action.node, receiver, action.name].append(action)
     surplus_changes: Counter[tuple[str, str]] = Counter()
-    for messages in by_link.values():
-        for before, after in pairwise(messages):
+    for series in by_link.values():
+        is_heartbeat = isinstance(series[0], TracedMessage) and series[0].is_periodic
+        if len(series) < MIN_PERIODIC_ROUNDS and not is_heartbeat:
+            continue
+        for before, after in pairwise(series):
             for key, value in after.fields.items():
                 has_counted = isinstance(value, int) and value != before.fields.get(key)
+                has_counted &= after.row.time > before.row.time  # Otherwise these are the items of one step.
                 surplus_changes[after.name, key] += 1 if has_counted else -1
     return set(+surplus_changes)
 

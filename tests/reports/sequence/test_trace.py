@@ -11,8 +11,9 @@ from typer.testing import CliRunner
 from chaosctl.analysis.facts.row_order import body_of
 from chaosctl.cli.app import app
 from chaosctl.recording.files.stored_run import StoredGenerated, read_run
+from chaosctl.reports.sequence.named_values import with_named_values
 from chaosctl.reports.sequence.of_run import trace_of
-from chaosctl.reports.sequence.steps import Arrow
+from chaosctl.reports.sequence.steps import Arrow, Note
 from chaosctl.reports.sequence.trace import CAPTION, MAX_ROWS, step_sentence
 from chaosctl.runner.run import run_in_simulation
 from chaosctl.search.shrink import Budget, shrink
@@ -61,6 +62,28 @@ def test_a_trace_has_what_led_to_the_evidence_and_no_step_that_cannot_have():
     assert text.index("prepare ballot=1.n1") < text.index("promise ballot=1.n1") < text.index("accept ballot=1.n1")
     # n1 takes its value for chosen before the other nodes get the proposal, so their steps with it have no influence.
     assert [step.lifelines for step in steps if step.text.startswith("accepts")] == [("n1",)]
+
+
+@pytest.mark.thorough
+def test_of_equal_rounds_a_trace_has_the_one_on_which_the_violation_relies():
+    steps = traced("""
+    duration = "2s"
+    workload.script = [{ at = "1.9s", node = "n1", f = "work" }]
+    system = { pattern = "lease", broken = "from-receipt" }
+    disk.sync = "10ms"
+    faults = [{ kind = "pause", target = "n1", at = "991ms", duration = "800ms" }]
+    """)
+    pause_ns = next(step.time_ns for step in steps if step.text.startswith("pause"))
+    renewals_ns = [step.time_ns for step in steps if step.text.startswith("renewed") and step.time_ns < pause_ns]
+    assert len(renewals_ns) == 1
+    assert renewals_ns[0] > 0.8 * pause_ns
+
+
+def test_a_name_stands_for_exactly_one_value_and_is_defined_before_its_use():
+    read, write = "{client=c2 number=1 f=read key=5}", "{client=c3 number=1 f=write key=6}"
+    texts = [f"a={read} b={write}", f"entries=[{{term=2 command={read}}}]", f"{{term=2 command={read}}} }} {{", write]
+    named = [step.text for step in with_named_values([Note(time_ns=0, text=text) for text in texts])]
+    assert named == [f"a=$1{read} b=$2{write}", "entries=[$3{term=2 command=$1}]", "$3 } {", "$2"]
 
 
 @pytest.mark.thorough
