@@ -20,6 +20,22 @@ def set_threshold(allocations: int) -> None:
     gc.set_threshold(allocations, *gc.get_threshold()[1:])
 
 
+def collect_between_runs() -> None:
+    """Collect the young objects, and also each older generation whose turn has come.
+
+    Python looks at older generations only in a collection that it starts itself, and short runs never cause one. So
+    whatever had survived one of our collections would stay for ever.
+    """
+    _, middle_count, old_count = gc.get_count()
+    _, middle_threshold, old_threshold = gc.get_threshold()
+    if old_count > old_threshold:
+        gc.collect(2)
+    elif middle_count > middle_threshold:
+        gc.collect(1)
+    else:
+        gc.collect(0)
+
+
 @contextmanager
 def paused() -> Iterator[None]:
     """Do not collect in this block. Checks and metrics create many objects, and almost no cycles."""
