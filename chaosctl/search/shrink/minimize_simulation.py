@@ -73,7 +73,8 @@ LUCKY_SEEDS = 4
 MAX_CHOICES_OF_NODES = 10
 """All ways to choose three of five nodes, which are the most that a swarm picks."""
 
-FEWER_NODES_WORK = 2 * WORK_PER_S
+OTHER_SEEDS_WORK = 2 * WORK_PER_S
+"""The work of each search for a smaller run with another seed. The result is a local minimum even if that runs out."""
 
 FEW_FAULTS = 3
 """This many faults on single messages explain more than one random fault does."""
@@ -94,9 +95,12 @@ def minimize(shrinker: Shrinker, work: float) -> bool:
                 _restage(shrinker, storm)
         _remove_entries(shrinker)
         _replace_chance(shrinker)
-        _remove_prelude(shrinker)
-        _remove_nodes(shrinker)
-        _remove_entries(shrinker)
+        for remove in (_remove_prelude, _remove_nodes):
+            before = shrinker.best
+            with shrinker.limited_to(OTHER_SEEDS_WORK):
+                remove(shrinker)
+            if shrinker.best is not before:
+                _remove_entries(shrinker)
         return True
     return False
 
@@ -269,10 +273,6 @@ def _remove_luck(shrinker: Shrinker) -> None:
 
 def _remove_prelude(shrinker: Shrinker) -> None:
     """Try only the last operations. The earlier ones may only count up to the `nth` of a fault, or move the dice."""
-    experiment = shrinker.experiment
-    if not experiment.workload.script:  # No script has repeated the failure with this seed.
-        proposals = islice(scripted_proposals(with_constant_latency(experiment), shrinker.best.recording), 1)
-        shrinker.adopt_first(edits.with_seed_offset(*pair) for pair in product(proposals, range(LUCKY_SEEDS)))
     experiment = edits.with_first_occurrences(shrinker.experiment)
     script = experiment.workload.script
     endings = [edits.with_script(experiment, script[-size:]) for size in WINDOWS if size < len(script)]
@@ -300,10 +300,7 @@ def _close_gaps(shrinker: Shrinker) -> None:
 def _remove_nodes(shrinker: Shrinker) -> None:
     """Try each choice of the default number of nodes, with several seeds, because the seed decides who leads."""
     candidates = list(_with_fewer_nodes(shrinker.experiment))
-    with shrinker.limited_to(FEWER_NODES_WORK):
-        shrinker.adopt_first(
-            edits.with_seed_offset(each, seed) for seed, each in product(range(LUCKY_SEEDS), candidates)
-        )
+    shrinker.adopt_first(edits.with_seed_offset(each, seed) for seed, each in product(range(LUCKY_SEEDS), candidates))
 
 
 def _with_fewer_nodes(experiment: Experiment) -> Iterator[Experiment]:

@@ -29,7 +29,7 @@ from chaosctl.recording.calls import Call, calls_of
 from chaosctl.recording.recording import Recording
 from chaosctl.recording.records import MessageRow
 from chaosctl.runner.plan import Plan, make_plan
-from chaosctl.search.shrink.edits import with_script
+from chaosctl.search.shrink.edits import start_of, starting_at, with_script
 from chaosctl.support.units import NS_PER_S, to_ns
 
 MAX_FAULTS = 400
@@ -52,6 +52,21 @@ def scripted_proposals(experiment: Experiment, recording: Recording) -> Iterator
         # An empty script would mean a generated load.
         if steps := script_of(plan, recording, proposal.duration):
             yield with_script(without_load(proposal), steps)
+    # The bug may be in an attempt that a node has rejected. Such attempts also move the dice of the network.
+    steps = [*script_of(plan, recording, experiment.duration), *_rejected_attempts(plan, recording)]
+    if in_time := [step for step in steps if start_of(step) < experiment.duration]:
+        yield with_script(without_load(experiment), sorted(in_time, key=start_of))
+
+
+def _rejected_attempts(plan: Plan, recording: Recording) -> Iterator[ScriptStep]:
+    """Yield a step for each node that rejected an operation, after which the client sent it to the next node."""
+    for call in calls_of(recording):
+        if call.invoked.final:
+            continue
+        sent_ns = call.invoked.time
+        for node, rejected_ns in call.last.refused_by.items():
+            yield starting_at(step_of(plan, call), max(0, sent_ns) / NS_PER_S).model_copy(update={"node": node})
+            sent_ns = rejected_ns
 
 
 def without_load(experiment: Experiment) -> Experiment:
