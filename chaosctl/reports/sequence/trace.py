@@ -93,7 +93,8 @@ class TraceSteps:
             heartbeats = {each for each in self._actions if isinstance(each, TracedMessage) and each.is_periodic}
         turns = self._cited | {action for action in self._actions if action.name == self._info.leader_event}
         stand_ins = _stand_ins(entries, unneeded, turns)
-        unneeded.update(self._healthy_work(run.experiment.generated.healthy_load))  # Its later repeats are no news.
+        # Only now, so that later repeats of this work are no news either.
+        unneeded.update(self._healthy_work(run.experiment.generated.healthy_load))
         news = {action for action, stand_in in stand_ins.items() if action is stand_in} - heartbeats - unneeded
         news |= _last_heartbeats(heartbeats, self._cited - self._audits, entries)
         shown = (_with_their_triggers(news, self._actions) - unneeded) | self._causes | self._cited | self._audits
@@ -111,7 +112,7 @@ class TraceSteps:
                 return True
         return False
 
-    def _messages_of_start_up(self, entries: Sequence[Entry]) -> list[Action]:
+    def _messages_of_start_up(self, entries: Sequence[Entry]) -> list[TracedMessage]:
         """Return the messages before the first fault or request, unless there is evidence in that time."""
         before = list(takewhile(_is_of_start_up, entries))
         if not self._cited or any(entry in self._cited for entry in before if isinstance(entry, Action)):
@@ -162,10 +163,15 @@ class TraceSteps:
     def _threads_to_follow(self, recording: Recording, scope: ExcerptScope) -> set[int]:
         """Return the operations of the evidence and of its causes, all of whose work is shown.
 
-        One final read shows how the nodes get its response. Of the others, the responses are enough.
+        Of the final reads with one result, the first is enough to show how the nodes come to it.
         """
         threads = {*self._cited_calls, *threads_of(self._causes), *calls_behind_reads(recording, scope)}
-        threads.difference_update(sorted(threads & self._final_reads)[1:])
+        final_results = []
+        for call in self._calls.values():
+            if call.invoked.final and call.invoked.index in threads:
+                if call.result in final_results:
+                    threads.remove(call.invoked.index)
+                final_results.append(call.result)
         if not self._cited and scope.evidence.is_overdue:  # The system is stuck, and a failed request shows where.
             failed = [call.invoked.index for call in workload_calls(recording) if call.outcome != "ok"]
             threads.update(failed[-1:])
