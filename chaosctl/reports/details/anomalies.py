@@ -9,7 +9,7 @@ count is also reported if no check forbids the anomaly, or if the file accepts i
     linearizable failed, 12 reads were stale    "12 of 90 reads stale"
     linearizable failed, no read was stale      "at least 1 response impossible in any order of the operations"
     convergence failed, 12 reads were stale     "1 of 5 keys still divergent across replicas", then the stale reads
-    one-vote-per-term failed, and nothing else    "a protocol invariant was violated, but the data is intact"
+    one-vote-per-term failed, and nothing else    "an invariant was violated, but the data is intact"
 """
 
 from collections.abc import Sequence
@@ -70,7 +70,8 @@ def found_anomalies(run: StoredRun) -> list[FoundAnomaly]:
         anomalies += _anomalies_of_check(name, failed[name], counted)
     violated_rules = [name for name, check in failed.items() if is_about_consistency(check)]
     if violated_rules and not anomalies:
-        anomalies.append(FoundAnomaly(_violated_rule_text(run), violated_rules[0]))
+        outcome = ", but the data is intact" if is_data_intact(run) else ""
+        anomalies.append(FoundAnomaly(f"an invariant was violated{outcome}", violated_rules[0]))
     anomalies += [FoundAnomaly(damage.text, counted_as=kind, damage=damage) for kind, damage in counted.items()]
 
     first_of_kind: dict[object, FoundAnomaly] = {}
@@ -100,17 +101,14 @@ def _anomalies_of_check(name: str, check: CheckResult, counted: dict[CountedAnom
     return anomalies
 
 
-def _violated_rule_text(run: StoredRun) -> str:
-    """Return the answer if no failed check states any damage. It denies damage only if the run has ruled that out."""
-    assert run.verdict is not None, "a check has failed"
-    checks = {name: check for name, check in run.verdict.checks.items() if is_about_consistency(check)}
-    if not all(describe_check(name) for name, check in checks.items() if check.result is Verdict.FAIL):
-        return "an invariant was violated"  # It is the pattern's own, and may well be about data.
-
-    results_about_data = {check.result for check in checks.values() if check.anomaly or check.damage}
-    if results_about_data == {Verdict.PASS} and run.recording.complete and not _counted_anomalies(run):
-        return "a protocol invariant was violated, but the data is intact"
-    return "a protocol invariant was violated"
+def is_data_intact(run: StoredRun) -> bool:
+    """Return whether a run whose only failures are invariants of its protocol has ruled out any damage."""
+    checks = run.verdict.checks if run.verdict else {}
+    if not all(describe_check(name) for name, check in failed_checks(run).items() if is_about_consistency(check)):
+        return False  # It is the pattern's own invariant, and may well be about data.
+    about_data = [check for check in checks.values() if is_about_consistency(check) and (check.anomaly or check.damage)]
+    results = {check.result for check in about_data}
+    return results == {Verdict.PASS} and run.recording.complete and not _counted_anomalies(run)
 
 
 def _causes_of(run: StoredRun, anomaly: FoundAnomaly) -> Sequence[BlamedFaults]:

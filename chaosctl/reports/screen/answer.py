@@ -24,6 +24,7 @@ from chaosctl.reports.details.anomalies import (
     failed_checks,
     found_anomalies,
     is_about_consistency,
+    is_data_intact,
     main_anomaly,
     may_hide_loss,
     ruled_out_anomalies,
@@ -127,7 +128,9 @@ def data_clause(run: StoredRun) -> str:
         if len(causes) == 1 and _explains_all(run, anomaly.damage, anomaly.counted_as):
             return _with_cause(run.recording, causes[0], _damage_clause(anomaly.damage))
         return _damage_clause(anomaly.damage)
-    return _first_failed(run, is_about_data=True) or _tolerated_clause(run) or _intact_data_clause(run)
+    if finding := _first_failed(run, is_about_data=True):
+        return f"{finding}, but no check found wrong data" if is_data_intact(run) else finding
+    return _tolerated_clause(run) or _intact_data_clause(run)
 
 
 def _missed_limit_on_damage(run: StoredRun) -> ThresholdResult | None:
@@ -177,6 +180,8 @@ def _tolerated_clause(run: StoredRun) -> str:
         return clause
     if any(threshold.metric == anomaly.counted_as for threshold in run.thresholds):
         return f"{clause}, which the file allows"
+    if may_hide_loss(run):
+        return f"{clause}, which no check forbids, and a lost write could have gone unnoticed"
     return f"{clause}, which no check forbids"
 
 
@@ -254,8 +259,10 @@ def _why_unknown(verdict: VerdictDocument) -> str:
 
 def _missed_threshold_clause(run: StoredRun, threshold: ThresholdResult) -> str:
     quantity = join_nonempty(" ", threshold.metric, scope_text(threshold))
-    if unit_of(run, threshold.metric) not in ("", "s", "ms", "share", "1/s"):  # Any other unit names what is counted.
+    unit = unit_of(run, threshold.metric)
+    if unit not in ("", "s", "ms", "share", "1/s"):  # Any other unit names what is counted.
         quantity = f"number of {quantity}"
+    elif unit == "share" and threshold.metric != "availability":
+        quantity = f"percentage of {quantity}"
     value = measured_text(run, threshold.metric, threshold) or NOT_MEASURED
-    limit = missed_limit_text(threshold, unit_of(run, threshold.metric))
-    return f"the {quantity} was {value}, against a limit of {limit}"
+    return f"the {quantity} was {value}, against a limit of {missed_limit_text(threshold, unit)}"

@@ -16,6 +16,7 @@ from chaosctl.analysis.metrics.outage_estimate import OutageEstimate
 from chaosctl.faults.wording import name_nodes
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.recording import Recording
+from chaosctl.reports.details.anomalies import failed_checks
 from chaosctl.reports.details.failed_requests import failures_at_startup, failures_without_fault
 from chaosctl.reports.details.tables import overall_value
 from chaosctl.reports.screen.strip import has_many_faults
@@ -72,9 +73,11 @@ def requests_clause(run: StoredRun) -> str:
     calls = demand_of(run.recording).calls
     if not calls:
         return ""
+    # A wrong response is no success, although it counts as available.
+    outcome = "got a response in time" if failed_checks(run) else "succeeded"
     if len(calls) == 1:
-        return "the only request succeeded" if calls[0].is_in_time else "the only request failed"
-    return _failures_clause(run) or f"every request succeeded{_exception_for(run.recording)}"
+        return f"the only request {outcome}" if calls[0].is_in_time else "the only request failed"
+    return _failures_clause(run) or f"every request {outcome}{_exception_for(run.recording)}"
 
 
 def _failures_clause(run: StoredRun) -> str:
@@ -161,14 +164,14 @@ def _is_of_minority(recording: Recording, outage: OutageEstimate) -> bool:
 
 
 def _downtime_predicate(run: StoredRun) -> str:
-    """Return "was down for 0.2 s", or "was down for up to 0.2 s at a time", or "" without an outage."""
+    """Return "was down for 0.2 s", or "was down for 0.2 s in the longest of 3 outages", or "" without an outage."""
     longest = longest_outage(run.recording)
     if longest is None:
         return ""
     state = f'served no "{longest.f}" request' if longest.f else "was down"
-    is_repeated = len(counted_outages(run.recording)) > 1
-    length = f"up to {_downtime_text(run)} at a time" if is_repeated else _downtime_text(run)
-    return join_nonempty(" ", state, "for", length, _step_of_longest_outage(run.recording))
+    count = len(counted_outages(run.recording))
+    which = _step_of_longest_outage(run.recording) or (f"in the longest of {count} outages" if count > 1 else "")
+    return join_nonempty(" ", state, "for", _downtime_text(run), which)
 
 
 def _step_of_longest_outage(recording: Recording) -> str:

@@ -98,6 +98,5 @@ def _passed_checks(run: StoredRun, verdict: VerdictDocument) -> Iterator[GateLin
     # Beside damage, "no write lost" would seem to deny it.
     has_damage = any(anomaly.check and anomaly.damage for anomaly in found_anomalies(run))
     ruled_out = [] if has_damage or not run.recording.complete else ruled_out_anomalies(run)
-    if not ruled_out and len(verdict.checks) <= MAX_RULED_OUT:
-        ruled_out = passed  # So few names tell more than their count.
-    yield GateLine(Verdict.PASS, name, ", ".join(ruled_out[:MAX_RULED_OUT]))
+    names = "" if failed_checks(run) else listed(passed)
+    yield GateLine(Verdict.PASS, name, ", ".join(ruled_out[:MAX_RULED_OUT]) or names)

@@ -141,7 +141,7 @@ def _late_faults(recording: Recording) -> Iterator[str]:
             continue
         planned, actual = (value_text(time_s, "s") for time_s in (fault.at.high, period.row.scheduled_ns / NS_PER_S))
         if period.row.scheduled_ns > to_ns(fault.at.high) and actual != planned:
-            yield f"{quoted_names([period])} at {actual}, because it had no target at {planned}"
+            yield f"{quoted_names([period])} at {actual}, because no node fitted its target at {planned}"
 
 
 def _waiting_requests(run: StoredRun) -> str:
@@ -162,8 +162,8 @@ def _notes_on_startup(run: StoredRun) -> Iterator[NoteLine]:
     recording = run.recording
     if (count := failures_at_startup(recording)) and not failures_without_fault(recording):  # Those are trouble.
         is_judged = any(each.metric == "availability" and each.phase in (ALL, BEFORE) for each in run.thresholds)
-        text = f"availability leaves out {count_text(count, 'failed request')} of the startup"
-        yield NoteLine("Adapted" if is_judged else DETAIL, text)
+        text = f"availability leaves out {count_text(count, 'request')} that failed during startup"
+        yield NoteLine("Startup" if is_judged else DETAIL, text)
 
 
 def _untested_notes(run: StoredRun, verdict: VerdictDocument) -> list[NoteLine]:

@@ -100,9 +100,12 @@ def compare_screen(document: CompareDocument, *, has_size_limit: bool = True) ->
         with_strip = replace(screen, strip=strip, table=_table(document, headings, rows, count))
         if strip and (not has_size_limit or layout.has_room_for(with_strip)):
             return with_strip
+    return replace(screen, gate=[*screen.gate, injected_line(_kinds_of_fault(document))])
+
+
+def _kinds_of_fault(document: CompareDocument) -> list[str]:
     all_series = chain.from_iterable(column["over_time"] for column in document["columns"])
-    faults = list(dict.fromkeys(series["name"] for series in all_series if series["kind"] == "fault"))
-    return replace(screen, gate=[*screen.gate, injected_line(faults)])
+    return list(dict.fromkeys(series["name"] for series in all_series if series["kind"] == "fault"))
 
 
 def variant_names(document: CompareDocument) -> list[str]:
@@ -186,7 +189,9 @@ def _rows_of_variant(name: str, column: ColumnSummary, rows: Sequence[StripRow])
         return []
     below = [row for row in rows if row.kind == "fault"]
     if "fail" in column["verdicts"]:
-        below += [row for row in rows if row.kind == "damage"][-1:]  # The gravest comes last.
+        damage = [row for row in rows if row.kind == "damage"][-1:]  # The gravest comes last.
+        seeds = "" if sum(column["verdicts"].values()) == 1 else ", all seeds"
+        below += [row._replace(label=row.label + seeds) for row in damage]
     return [requests._replace(label=f"  {name}"), *(row._replace(label=f"    {row.label}") for row in below)]
 
 

@@ -1,7 +1,7 @@
 """The screen of `chaosctl explore` for a pattern or a service: the run that it has found, or else what it has tried.
 
     ✓ NO BUG FOUND  paxos  ·  paxos, 5 nodes, simulated
-      7 of 7 runs passed, with faults that chaosctl chose. A longer search may still find a bug.
+      None of 7 runs failed, with faults that chaosctl chose. A longer search may still find a bug.
 
     ✓ 9 checks         no violation
       tried            3 runs with a single fault
@@ -45,9 +45,9 @@ NO_PROOF = "A longer search may still find a bug."
 
 def explore_screen(document: SweepDocument, folder: Path, *, show_all: bool = False) -> Screen:
     """Return the screen of an exploration. `show_all` adds what the seeds varied, and all that no run has reached."""
-    passed = f"{document['passed']:,} of {counted(document['seeds'], 'run')} passed, with faults that chaosctl chose"
+    passed = f"None of {counted(document['seeds'], 'run')} failed, with faults that chaosctl chose"
     if "progress" in document["passed_checks"]:
-        passed += ": no check found wrong data, and clients were served again afterwards"
+        passed += ": no check found wrong data, or a system that stayed down"
     screen = Screen(
         headline=headline_of_search(document, "NO BUG FOUND", "FOUND A BUG"),
         answer=printable(sweep_screen.trouble_answer(document, folder) or f"{passed}. {NO_PROOF}"),

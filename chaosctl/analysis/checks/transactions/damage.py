@@ -37,9 +37,8 @@ def about_transfer(recording: Recording, finding: CheckResult, gid: str) -> Chec
 
 
 def damaged_transfers(recording: Recording, times_ns: Iterable[int], effect: str) -> Damage:
-    """Return damage such as "2 of 90 transfers partially committed", out of those that any node has committed."""
-    committed = {transfer_id_of(event.gid) for event in events_of(recording, Committed)}
-    return Damage.of_cases(times_ns, transfer_noun(recording), effect, out_of=len(committed))
+    """Return damage such as "2 transfers partially committed"."""
+    return Damage.of_cases(times_ns, transfer_noun(recording), effect)
 
 
 def damaged_amounts(amounts: Iterable[tuple[str, int]], effect: str) -> list[Damage]:
