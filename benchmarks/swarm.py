@@ -44,6 +44,7 @@ SLIPS = {
 }
 OTHER_SLIPS = {"arrival-order": "primary_backup_slips.py"}
 """Slips of other protocols, which do not count towards the goal."""
+MISSED = {"stale-ack": "not found: one handler must stall through two changes of leader (see the known limits)"}
 BUDGET_S = {Size.TINY: 0.1, Size.NORMAL: 120, Size.LONG: 1200}
 
 
@@ -53,7 +54,7 @@ def measure(size: Size) -> Iterator[Row]:
     for slip in [*SLIPS, *OTHER_SLIPS][: 1 if size is Size.TINY else None]:
         cpu_s, failure = _search(slip, budget_s)
         found += bool(failure) and slip in SLIPS
-        yield Row(f"{slip}: CPU of the search", cpu_s, "s", note=failure or "not found")
+        yield Row(f"{slip}: CPU of the search", cpu_s, "s", note=failure or MISSED.get(slip, "not found"))
     yield Row(f"slips found in {budget_s} s each, of {len(SLIPS)}", found, at_least=11)
 
     leaders = messages = 0
