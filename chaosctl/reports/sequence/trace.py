@@ -455,23 +455,26 @@ def _stays_in_node(message: TracedMessage) -> bool:
 def _stand_ins(entries: Sequence[Entry], unneeded: set[Action], turns: set[Action]) -> dict[Action, Action]:
     """Map each needed action to the one that stands for it and its repeats, which may be itself.
 
-    A heartbeat repeats the last one on its link, if they are equal. Any other action repeats the first equal one since
-    a fault last began or ended. If it has a counter, the last one before the next fault or `turn` stands for it.
+    A heartbeat repeats the last one on its link, if they are equal and the sender has not crashed in between. Any other
+    action repeats the first equal one since a fault last began or ended. If it has a counter, the last one before the
+    next fault or `turn` stands for it.
     """
     counters = _counters([entry for entry in entries if isinstance(entry, Action)])
     counted_names = {name for name, _key in counters}
     fault_count = turn_count = 0
+    restart_counts: Counter[str] = Counter()
     last_by_link: dict[Hashable, Action] = {}
     series: defaultdict[Hashable, list[Action]] = defaultdict(list)
     stand_ins: dict[Action, Action] = {}
     for entry in entries:
         if isinstance(entry, FaultRow) and entry.phase in ("applied", "healed"):
             fault_count += 1
+            restart_counts.update(entry.targets if entry.is_crash_start else ())
         if not isinstance(entry, Action) or entry in unneeded:
             continue
         content = _content(entry, counters)
         if isinstance(entry, TracedMessage) and entry.is_periodic:
-            link = entry.sender, entry.receiver, entry.name
+            link = entry.sender, restart_counts[entry.sender], entry.receiver, entry.name
             if link not in last_by_link or _content(last_by_link[link], counters) != content:
                 last_by_link[link] = entry
             stand_ins[entry] = last_by_link[link]
