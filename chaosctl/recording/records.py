@@ -81,6 +81,8 @@ class Operation(msgspec.Struct, kw_only=True, omit_defaults=True, gc=False):
     """Whether a business rule of the application rejected it, for example for insufficient funds."""
     probe: bool = False
     """Whether it was sent in addition to the workload, as a retry is. It does not count for availability or latency."""
+    steady: bool = False
+    """Whether it is a probe that keeps up a rare kind of read. Such a probe counts for the upper bound of downtime."""
 
     @property
     def is_result(self) -> bool:

@@ -12,6 +12,8 @@ from itertools import cycle
 from math import exp
 from random import Random
 
+from msgspec.structs import replace
+
 from chaosctl.analysis.metrics.chance import MIN_CHANCE
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.pattern_model import PatternExperiment
@@ -54,6 +56,7 @@ def _rare_reads(workload: Workload, random: Random, sent_per_limit: float) -> di
     for f in sorted(workload.read_only):
         of_kind = [each for each in examples if each.f == f]
         if of_kind and exp(-sent_per_limit * len(of_kind) / DRAWS) > MIN_CHANCE:
-            by_node = {each.node: each for each in of_kind}  # A read may name its node, and the nodes take turns.
+            # A read may name its node, and the nodes take turns.
+            by_node = {each.node: replace(each, steady=True) for each in of_kind}
             reads[f] = cycle(by_node.values())
     return reads

@@ -21,6 +21,6 @@ def test_rare_reads_are_probed_if_a_limit_needs_them(simulate):
     assert plain.metrics.find("downtime", f="read").upper_bound > 0.5
     assert limited.metrics.find("downtime", f="read").upper_bound < 0.5
     assert limited.verdict.verdict == "pass"
-    assert {call.invoked.f for call in calls_of(limited.recording) if call.invoked.probe} == {"read"}
+    assert {call.invoked.f for call in calls_of(limited.recording) if call.invoked.steady} == {"read"}
     due_ns = [[call.due_ns for call in workload_calls(run.recording)] for run in (plain, limited)]
     assert due_ns[0] == due_ns[1]
