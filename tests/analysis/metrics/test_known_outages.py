@@ -96,6 +96,7 @@ def with_errors(requests, strays):
 
 @examples
 @example(Outage(500, 1601, "reject", ("write",)), Load(25, "bursts", (19, 1, 0), nodes=3, seed=4108), 200, [])
+@example(Outage(500, 520), Load(25, latency_ms=100), 200, [Fault(361, 361, "pause")])
 @given(outages(), loads(), TIMEOUTS_MS, harmless_faults())
 def test_the_bounds_of_downtime_contain_the_truth(outage, load, timeout_ms, others):
     requests = load.requests()
