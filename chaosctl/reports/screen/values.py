@@ -2,7 +2,7 @@
 
 from chaosctl.recording.files.measurements import MeasuredValue
 from chaosctl.recording.files.stored_run import StoredRun
-from chaosctl.recording.files.verdict_document import ThresholdResult, Verdict
+from chaosctl.recording.files.verdict_document import ThresholdResult
 from chaosctl.reports.wording.numbers import at_least_text, bounds_text, value_text
 
 NOT_MEASURED = "not measured"
@@ -22,16 +22,4 @@ def measured_text(run: StoredRun, metric: str, measured: MeasuredValue | Thresho
         return at_least_text(min(bounds, default=measured.value), unit, limits)
     if not bounds:
         return value_text(measured.value, unit, limits)
-    # A rare kind of operation leaves wide gaps, which matter only if they keep a threshold undecided.
-    if all(each.result is not Verdict.UNKNOWN for each in thresholds):
-        bounds = [bounds[0], _own_upper_bound(run, metric, measured)]
     return bounds_text(bounds, unit, limits)
-
-
-def _own_upper_bound(run: StoredRun, metric: str, measured: MeasuredValue | ThresholdResult) -> float:
-    """A threshold does not record this bound, so we look up the value that it has judged."""
-    assert run.metrics is not None, "the run has a value"
-    for value in run.metrics.values_of(metric):
-        if (value.value, value.bounds) == (measured.value, measured.bounds):
-            return max(value.own_upper_bound, value.bounds[0])
-    return measured.bounds[1]

@@ -5,8 +5,8 @@
     < 0.05 s                           an upper bound: no outage was seen, but a shorter one could have been missed
     4.87–5.08 s                        both bounds, rounded outwards
 
-A share is rounded down, so that 99.999 % never reads as 100 %. A number gets more digits only if it would otherwise
-seem to be on the wrong side of a *limit*, which is what a threshold allows.
+A number gets more digits only if it would otherwise seem to be on the wrong side of a *limit*, which is what a
+threshold allows. 0 and 100 % count as limits, so that 99.999 % never reads as 100 %.
 """
 
 import math
@@ -21,7 +21,7 @@ Rounding = Callable[[float], int]
 
 def value_text(value: float, unit: str, limits: Collection[float] = ()) -> str:
     """Return an exact value in the unit of its metric, such as "share", "s", "ms" or "1/s"."""
-    return _with_unit(_digits(value, unit, limits, math.floor if unit == "share" else round), unit)
+    return _with_unit(_digits(value, unit, limits, round), unit)
 
 
 def at_least_text(value: float, unit: str, limits: Collection[float] = ()) -> str:
@@ -64,7 +64,8 @@ def _digits(value: float, unit: str, limits: Collection[float], rounding: Roundi
     """Return the fewest digits from the usual number on that compare with 0 and each limit as the value does."""
     scale = 100 if unit == "share" else 1
     number = round(value * scale, MAX_DECIMALS)  # As floats, 0.29 * 100 is 28.999...
-    edges = [round(limit * scale, MAX_DECIMALS) for limit in (0, *limits)]
+    ends = (0, 1) if unit == "share" else (0,)
+    edges = [round(limit * scale, MAX_DECIMALS) for limit in (*ends, *limits)]
     for decimals in range(_usual_decimals(number, unit), MAX_DECIMALS + 1):
         shown = rounding(round(number * 10**decimals, MAX_DECIMALS)) / 10**decimals
         if all(_compare(shown, edge) == _compare(number, edge) for edge in edges):

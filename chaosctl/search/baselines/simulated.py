@@ -29,7 +29,7 @@ from chaosctl.recording.files.measurements import MetricKey
 from chaosctl.search.baselines.file import FORMAT_VERSION, decode
 from chaosctl.search.combined_verdict import ExpectedBug, Gate, Runs
 from chaosctl.search.pool.local import JobFailure, Pool
-from chaosctl.search.seed_job import SeedJob, SeedResult, median_upper_bound, plan_of, run_seed
+from chaosctl.search.seed_job import SeedJob, SeedResult, median_bound, plan_of, run_seed
 from chaosctl.search.statistics import Sample
 from chaosctl.support.errors import BadInput, ExitCode, RunError
 from chaosctl.support.user_code import UserCode
@@ -122,7 +122,7 @@ def from_results(experiment_toml: str, results: Sequence[SeedResult]) -> Baselin
     verdicts = [_seed_verdict(result) for result in results]
     bounds = {}
     for name in metrics:
-        if bound := median_upper_bound(name, results):
+        if bound := median_bound(name, (result.own_upper_bounds for result in results)):
             bounds[name] = round(bound, 6)
     return Baseline(
         format=FORMAT_VERSION, experiment=experiment_toml, seeds=verdicts, metrics=metrics, upper_bounds=bounds

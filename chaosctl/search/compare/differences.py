@@ -17,7 +17,7 @@ from chaosctl.experiment.model import SIDES
 from chaosctl.recording.files.measurements import REGION_PREFIX, MetricKey
 from chaosctl.recording.files.search_documents import ComparedMetric, Difference
 from chaosctl.search.compare import Column, ColumnResult
-from chaosctl.search.seed_job import median_upper_bound
+from chaosctl.search.seed_job import median_bound
 from chaosctl.search.statistics import ALPHA, Sample, difference_p_value, seeds_needed
 from chaosctl.search.tolerance import tolerated_difference
 
@@ -42,7 +42,7 @@ class Values(NamedTuple):
     at_most: Sample
     """The same, with infinity for each lower bound: if the run ended during an outage, that may never have ended."""
     upper_bound: float = 0
-    """See `median_upper_bound`."""
+    """The median of the upper bounds of the seeds, or 0."""
     lower_bound: float = 0
 
     @classmethod
@@ -50,7 +50,8 @@ class Values(NamedTuple):
         measured = {seed: result.metrics[name] for seed, result in results.items() if name in result.metrics}
         at_most = measured | {seed: math.inf for seed in measured if name in results[seed].lower_bounds}
         lower_bounds = [result.shortest[name] for result in results.values() if name in result.shortest]
-        return cls(measured, at_most, median_upper_bound(name, results.values()), median(lower_bounds or [0]))
+        upper_bound = median_bound(name, (result.upper_bounds for result in results.values()))
+        return cls(measured, at_most, upper_bound, median(lower_bounds or [0]))
 
     @property
     def highest_median(self) -> float:

@@ -45,7 +45,7 @@ def test_annotations_point_at_unmet_lines(store):
         "error file=a%2Cb.toml,line=5,title=availability >= 95%25 during faults",
         "warning file=a%2Cb.toml,line=8,title=failover-time <= 1s",
     ]
-    assert "::94 %25%0A" in annotations[2], "GitHub unescapes percent signs and line breaks"
+    assert "::94.996 %25%0A" in annotations[2], "GitHub unescapes percent signs and line breaks"
 
 
 @pytest.mark.thorough

@@ -66,7 +66,7 @@ def test_the_gate_has_each_check_that_did_not_pass_and_each_threshold_with_its_s
     gate = {line.name.split()[0]: line for line in lines}
     assert {name for name, line in gate.items() if line.result != "fail"} == {"progress", "failover-time"}
     assert (gate["election-safety"].result, passed.result) == ("fail", "pass")
-    assert range_of(gate["availability"].value) == (94, 94), "94.996 % must not look like the limit of 95 %"
+    assert range_of(gate["availability"].value)[1] < 95, "94.996 % must not look like the limit of 95 %"
     assert range_of(gate["recovery-after-fault"].value)[1] == float("inf")
     assert "faults" in gate["availability"].name
     assert "check-back" in gate["abort-rate"].name

@@ -57,7 +57,7 @@ def history(run):
 
 def test_the_table_has_the_availability_and_the_latencies_of_the_history(run, history):
     percent, _ = range_of(cell_of(run, "availability"))
-    assert percent <= 100 * history.availability() < percent + 1
+    assert percent == pytest.approx(100 * history.availability(), abs=0.5)
     for percentile in (50, 95):
         shown_ms, _ = range_of(cell_of(run, f"latency-p{percentile}"))
         assert shown_ms == pytest.approx(history.latency_ms(percentile), abs=1)
