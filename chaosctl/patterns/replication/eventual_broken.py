@@ -34,7 +34,7 @@ class FixedPeer(Replica):
 
 
 class VolatileHints(Handoff):
-    """Keeps hints only in memory. A crash loses writes that another node has missed."""
+    """Keeps hints only in memory. After a crash, another node never gets the writes that it missed."""
 
     violates = "convergence"
 
