@@ -89,9 +89,7 @@ class Confirmer:
     def give_suspect(self) -> None:
         """Give the next suspect to the repeating worker if it is idle. Dismiss that worker if no suspect can come."""
         trial = self._next_trial()
-        # More suspects may come as long as a worker runs the plan. A worker that still waits for a machine of the
-        # cluster does not count, because it may be waiting for the very machine that the repeating worker occupies.
-        may_more_come = any(worker.has_machine for worker in self._pool.active(Duty.PLAN))
+        may_more_come = bool(self._pool.active(Duty.PLAN))
         for worker in self._pool.active(Duty.REPEAT):
             if trial and worker.is_idle:
                 # With no `futile_waits`, the trial shortens none of its waits.

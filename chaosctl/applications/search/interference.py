@@ -7,7 +7,7 @@ The trials that may have been disturbed are then run again, and the search goes 
 A `Worker` stands for one instance. Its duty is to run the trials of the plan, or to repeat the suspects among them.
 It goes through these states, and the pool lists it as follows:
 
-    has_machine -> scenario_passed -> warmed_up -> is_admitted -> is_leaving -> has_ended
+    new process -> scenario_passed -> warmed_up -> is_admitted -> is_leaving -> has_ended
     |---------------- starting ---------------|    runs trials
     |---------------------- pool.active() -------------------|
     |---------------------- pool.present() --------------------------------|
@@ -41,7 +41,7 @@ class InterferenceGuard:
 
     def may_crash(self) -> bool:
         """Return whether a trial may crash a program now."""
-        is_any_starting = any(worker.has_machine and not worker.is_admitted for worker in self._pool.active())
+        is_any_starting = any(not worker.is_admitted for worker in self._pool.active())
         return self._can_coexist or not is_any_starting
 
     def must_repeat_alone(self) -> bool:

@@ -1,4 +1,4 @@
-"""Starts the process of an instance (`instance.py`) on this machine, and passes its reports to a listener.
+"""Starts the process of an instance (`instance.py`), and passes its reports to a listener.
 
 The last report is always `InstanceEnded`. The process is killed if its pulse stops.
 """
@@ -12,9 +12,7 @@ import msgspec
 from chaosctl.applications.records.encoding import decode, encode
 from chaosctl.applications.search.protocol import (
     PULSE_S,
-    CurrentActivity,
     InstanceEnded,
-    InstanceStarted,
     Job,
     Listener,
     Order,
@@ -43,7 +41,6 @@ class LocalInstance:
         self._watchdog = threading.Thread(target=self._kill_if_frozen, daemon=True)
         self._watchdog.start()
         self.send(job)
-        listener(CurrentActivity("starting"))
         threading.Thread(target=self._listen, args=(listener,), daemon=True).start()
 
     def send(self, order: Order | Job) -> None:
@@ -71,7 +68,6 @@ class LocalInstance:
     def _listen(self, listener: Listener) -> None:
         assert self._process.stdout, "it is a pipe"
         failure = None
-        folder = ""
         with self._process.stdout as lines:
             for line in lines:
                 self._pulses_left = MAX_MISSED_PULSES
@@ -82,9 +78,7 @@ class LocalInstance:
                 except msgspec.DecodeError as error:  # The search must not wait for a report that it cannot read.
                     report = Failed(f"a report of the process that ran the application cannot be read: {error}")
                     self.interrupt()
-                if isinstance(report, InstanceStarted):
-                    folder = report.folder
-                elif isinstance(report, Failed) and not failure:
+                if isinstance(report, Failed) and not failure:
                     failure = report
                 listener(report)
         if status := self._process.wait():
@@ -93,4 +87,4 @@ class LocalInstance:
         self._has_ended.set()
         self._watchdog.join()
         self.interrupt()  # The process has ended, so this only closes our end of its stdin.
-        listener(InstanceEnded(failure, is_killed=bool(status), folder=folder))
+        listener(InstanceEnded(failure, is_killed=bool(status)))

@@ -22,10 +22,8 @@ from chaosctl.applications.execution.follow_up.more_references import TrialCache
 from chaosctl.applications.oracle.verdict.causes import Suspect
 from chaosctl.applications.records.encoding import encode
 from chaosctl.applications.records.exploration import PlannedTrial
-from chaosctl.applications.search.archives import unpack
 from chaosctl.applications.search.bookkeeping import Bookkeeper
 from chaosctl.applications.search.capacity import Capacity
-from chaosctl.applications.search.cluster import Cluster
 from chaosctl.applications.search.local_instance import LocalInstance
 from chaosctl.applications.search.protocol import (
     MAX_CACHE_BYTES,
@@ -58,17 +56,14 @@ class WorkerPool:
     trials, but still needs memory. It stays in `workers` even afterwards, because it holds its results.
     """
 
-    def __init__(self, job: Job, cluster: Cluster | None, worker_count: int | None, bookkeeper: Bookkeeper) -> None:
-        """Without a `worker_count`, the size of the cluster or the load of this machine limits the pool."""
+    def __init__(self, job: Job, worker_count: int | None, bookkeeper: Bookkeeper) -> None:
+        """Without a `worker_count`, the load of this machine limits the pool."""
         self._job = job
-        self._cluster = cluster
         self._bookkeeper = bookkeeper
         self._reports: queue.SimpleQueue[tuple[Worker, Report | InstanceEnded]] = queue.SimpleQueue()
         self._capacity: Capacity | None = None
         if worker_count:
             self.max_workers = worker_count
-        elif cluster:
-            self.max_workers = cluster.thread_count()
         else:
             self._capacity = Capacity()
             self.max_workers = self._capacity.max_instances
@@ -149,8 +144,7 @@ class WorkerPool:
     def start(self, duty: Duty) -> None:
         worker = Worker(duty)
         job = replace(self._job, results=str(self._results_folder()), is_alone=self.max_workers == 1)
-        start_instance = self._cluster.start if self._cluster else LocalInstance
-        worker.instance = start_instance(job, lambda report: self._reports.put((worker, report)))
+        worker.instance = LocalInstance(job, lambda report: self._reports.put((worker, report)))
         self.workers.append(worker)
 
         present = self.present()
@@ -166,8 +160,7 @@ class WorkerPool:
         if not first.cache:
             return
         for worker in self.active(Duty.PLAN):
-            is_starting = worker.has_machine and not worker.scenario_passed
-            if is_starting and not worker.has_warm_up_cache:
+            if not (worker.scenario_passed or worker.has_warm_up_cache):
                 worker.has_warm_up_cache = True
                 worker.instance.send(UseWarmUpCache(first.cache))
 
@@ -194,10 +187,10 @@ class WorkerPool:
                 yield self._reports.get_nowait()
 
     def note_started(self, worker: Worker, started: InstanceStarted) -> None:
-        if self._cluster:  # That folder is on another machine, and arrives with `InstanceEnded`.
-            return
         results = Path(self._job.results)  # Reports name this folder as the user did, so it is not resolved.
-        self._note_folder(worker, results / Path(started.folder).resolve().relative_to(results.resolve()))
+        worker.folder = results / Path(started.folder).resolve().relative_to(results.resolve())
+        if not self._bookkeeper.saved.folder:
+            self._bookkeeper.saved.claim(worker.folder)
 
     # Ending.
 
@@ -211,11 +204,10 @@ class WorkerPool:
     def dismiss_unoccupied(self) -> None:
         """Dismiss the workers of the plan that have no trial.
 
-        They stay while an instance for suspects is starting on this machine. The images of a Compose project are
+        They stay while an instance for suspects is starting. The images of a Compose project are
         removed with their last instance, so the new one would have to build them again.
         """
-        is_repeater_starting = any(not worker.scenario_passed for worker in self.active(Duty.REPEAT))
-        if is_repeater_starting and not self._cluster:
+        if any(not worker.scenario_passed for worker in self.active(Duty.REPEAT)):
             return
         for worker in self.active(Duty.PLAN):
             if not worker.trial:
@@ -224,10 +216,6 @@ class WorkerPool:
     def note_ended(self, worker: Worker, ended: InstanceEnded) -> None:
         """Keep those results of a worker that count, and set its `failure` if it has failed."""
         worker.has_ended = True
-        # From a cluster, the run's folder arrives as an archive.
-        ended = unpack(ended, self._results_folder(), self._bookkeeper.record.experiment)
-        if ended.folder and not worker.folder:
-            self._note_folder(worker, Path(ended.folder))
         if ended.failure and _ends_search(ended.failure, worker):
             self.bad_input = ended.failure
 
@@ -244,11 +232,6 @@ class WorkerPool:
     def _results_folder(self) -> Path:
         """Return where a new run goes: into the folder of the first run, once there is one."""
         return self._bookkeeper.saved.folder or Path(self._job.results)
-
-    def _note_folder(self, worker: Worker, folder: Path) -> None:
-        worker.folder = folder
-        if not self._bookkeeper.saved.folder:
-            self._bookkeeper.saved.claim(folder)
 
 
 def _ends_search(failure: Failed, worker: Worker) -> bool:

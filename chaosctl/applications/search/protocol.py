@@ -17,11 +17,9 @@ The other reports may come at any time. The instance also writes an empty line e
 it counts as frozen.
 """
 
-import os
 from collections.abc import Callable
 from hashlib import sha256
 from pathlib import Path
-from typing import Any, Literal, Protocol
 
 import msgspec
 
@@ -50,33 +48,21 @@ PULSE_S = 1.0
 
 
 class Job(msgspec.Struct, frozen=True, kw_only=True, tag=True):
-    """The first line that the process reads, which says what to start.
+    """The first line that the process reads, which says what to start."""
 
-    The task "trials" takes trials from a search, and "run" makes one ordinary run. A "check" only tests that this
-    machine has the files and programs.
-    """
-
-    task: Literal["trials", "run", "check"]
-    files: list[str]
-    """Where the experiment file may be on this machine."""
+    file: str
     digest: str
-    """The digest of the experiment file, which shows whether this machine has the same version."""
-    name: str = ""
-    """The name of the experiment if the job belongs to a search, as its "trials" or their "check"."""
+    """The digest of the experiment file, which shows whether it was edited during the search."""
+    name: str
+    """The name of the experiment."""
     overrides: list[str] = []
-    seed: int | None = None
-    results: str = ""
-    is_temporary: bool = False
-    """Whether the instance deletes the folder `results` if the process that has sent the job is gone."""
+    results: str
     is_alone: bool = False
     """Whether no other instance will run beside it."""
 
 
-def job_for(file: Path, overrides: list[str], **fields: Any) -> Job:
-    """Return a job whose file another machine may have at the same path, or below its current folder."""
-    return Job(
-        files=[str(file.absolute()), os.path.relpath(file)], digest=file_digest(file), overrides=overrides, **fields
-    )
+def job_for(file: Path, overrides: list[str], name: str, results: str) -> Job:
+    return Job(file=str(file.absolute()), digest=file_digest(file), name=name, overrides=overrides, results=results)
 
 
 def file_digest(file: Path) -> str:
@@ -179,13 +165,7 @@ class InstanceEnded(msgspec.Struct, frozen=True, tag=True):
 
     failure: Failed | None = None
     is_killed: bool = False
-    """Whether the process was killed or lost, so that the failure says nothing about the application.
-
-    A cluster returns no recording then.
-    """
-    folder: str = ""
-    archive: bytes = b""
-    """The run's folder as a tar archive, if the instance ran on a cluster."""
+    """Whether the process was killed, so that the failure says nothing about the application."""
 
     @property
     def is_own_failure(self) -> bool:
@@ -194,13 +174,4 @@ class InstanceEnded(msgspec.Struct, frozen=True, tag=True):
 
 
 Listener = Callable[[Report | InstanceEnded], None]
-"""Receives the reports, in another thread. The first is `CurrentActivity`, as soon as the instance has a machine."""
-
-
-class Instance(Protocol):
-    """A running instance."""
-
-    def send(self, order: Order) -> None: ...
-
-    def interrupt(self) -> None:
-        """Make the instance end now, and keep what it has recorded."""
+"""Receives the reports, in another thread."""

@@ -35,7 +35,7 @@ def wait_for_instances(runs: Sequence[Path]) -> None:
 def try_lock(path: Path, stack: ExitStack) -> bool:
     """Lock a file or folder until `stack` is closed. Return False if another process has it."""
     if sys.platform != "win32":
-        import fcntl  # noqa: PLC0415 - Windows lacks it, and may search on a cluster.
+        import fcntl  # noqa: PLC0415 - Windows lacks it.
 
         try:
             descriptor = os.open(path, os.O_RDONLY)

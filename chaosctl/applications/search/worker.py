@@ -11,7 +11,8 @@ from typing import NamedTuple
 
 from chaosctl.applications.execution.follow_up.more_references import TrialCache
 from chaosctl.applications.records.exploration import PlannedTrial
-from chaosctl.applications.search.protocol import Finish, Instance, ReadyForTrials, RunTrial, ScenarioPassed, TrialDone
+from chaosctl.applications.search.local_instance import LocalInstance
+from chaosctl.applications.search.protocol import Finish, ReadyForTrials, RunTrial, ScenarioPassed, TrialDone
 from chaosctl.runner.result import Failed
 
 
@@ -35,7 +36,6 @@ class TrialResult(NamedTuple):
 class Worker:
     """An instance, as its reports describe it. Over its life, these become true in turn.
 
-    has_machine        its process has started, which may take long on a cluster
     scenario_passed    the application has served the user's scenario once
     warmed_up          it has watched the application without faults
     is_admitted        that warm-up matches the one from which the plan was made, so it may take trials
@@ -44,11 +44,10 @@ class Worker:
     """
 
     duty: Duty
-    instance: Instance = field(init=False)
+    instance: LocalInstance = field(init=False)
     """A worker of an earlier command, which `--resume` has read back, has none."""
     folder: Path | None = None
-    activity: str | None = None
-    """What it is doing, or None while it waits for a machine of the cluster."""
+    activity: str = "starting"
     since_s: float = field(default_factory=time.monotonic)
     """When it was started, or got its latest trial."""
 
@@ -71,10 +70,6 @@ class Worker:
     is_leaving: bool = False
     has_ended: bool = False
     failure: Failed | None = None
-
-    @property
-    def has_machine(self) -> bool:
-        return self.activity is not None
 
     @property
     def is_idle(self) -> bool:

@@ -4,6 +4,7 @@ import random
 import threading
 from collections import deque
 from types import SimpleNamespace
+from unittest.mock import patch
 
 import pytest
 from msgspec.structs import replace
@@ -18,9 +19,9 @@ from chaosctl.applications.records.warm_up import KnownRequest, UsualMessage, Wa
 from chaosctl.applications.search import bookkeeping, pool, search, stop_rule
 from chaosctl.applications.search.plan_inputs import changes_between
 from chaosctl.applications.search.protocol import (
-    CurrentActivity,
     Finish,
     InstanceEnded,
+    InstanceStarted,
     Job,
     ReadyForTrials,
     RunTrial,
@@ -41,15 +42,16 @@ MAX_TURNS = 3000
 
 
 class FakeInstance:
-    def __init__(self, cluster, listener):
-        self.cluster, self.listener, self.folder = cluster, listener, f"runs/{len(cluster.instances)}"
-        self.steps = deque([CurrentActivity("starting"), ScenarioPassed(0), ReadyForTrials(0, WarmUp())])
-        self.has_thread = self.has_ended = self.ran_concurrently = False
+    def __init__(self, machine, listener):
+        self.machine, self.listener, self.folder = machine, listener, f"runs/{len(machine.instances)}"
+        self.steps = deque([ScenarioPassed(0), ReadyForTrials(0, WarmUp())])
+        self.has_ended = self.ran_concurrently = False
         self.trials = []
+        listener(InstanceStarted(self.folder))
 
     def send(self, order):
         if isinstance(order, RunTrial):
-            self.cluster.log.append("repetition" if order.fault.count > 1 else "trial")
+            self.machine.log.append("repetition" if order.fault.count > 1 else "trial")
         self.steps.append(order)
 
     def interrupt(self):
@@ -58,22 +60,22 @@ class FakeInstance:
     def end(self, failure=None, *, is_killed=False):
         if not self.has_ended:
             self.has_ended = True
-            self.listener(InstanceEnded(failure, is_killed, self.folder if self.has_thread else ""))
+            self.listener(InstanceEnded(failure, is_killed))
 
     def step(self):
-        chance = self.cluster.chance
-        if chance.random() < self.cluster.failure_rate:
+        chance = self.machine.chance
+        if chance.random() < self.machine.failure_rate:
             return self.end(chance.choice([Failed("it broke."), None]), is_killed=chance.random() < 0.5)
         if not self.steps:
             return None
         if isinstance(step := self.steps.popleft(), Finish):
             return self.end()
-        if isinstance(step, CurrentActivity | ScenarioPassed | ReadyForTrials):
+        if isinstance(step, ScenarioPassed | ReadyForTrials):
             return self.listener(step)
         self.trials.append(step.name)
-        is_unrecoverable = chance.random() < self.cluster.wreck_rate
-        if step.name == self.cluster.sharing_trial:
-            self.listener(Shares(file="file", why_not_twice=self.cluster.why_not_twice, within_s=0))
+        is_unrecoverable = chance.random() < self.machine.wreck_rate
+        if step.name == self.machine.sharing_trial:
+            self.listener(Shares(file="file", why_not_twice=self.machine.why_not_twice, within_s=0))
         self.steps += [Finish()] * is_unrecoverable
         return self.listener(
             TrialDone(suspects=suspects_in(step.name), is_serialized=False, is_unrecoverable=is_unrecoverable)
@@ -107,12 +109,12 @@ class FakeDisk:
         return WarmUp(), {name: Judgement(Trial(name=name, fault=table_of(RESET)), [], []) for name in run.trials}
 
 
-class FakeCluster:
+class FakeMachine:
     """It is also the `ProgressDisplay`: each turn of the search lets the instances take a step."""
 
     def __init__(self, seed):
         self.chance = chance = random.Random(seed)
-        self.threads, self.failure_rate = chance.choice([1, 2, 4]), chance.choice([0, 0, 0.01, 0.05, 0.5])
+        self.failure_rate = chance.choice([0, 0, 0.01, 0.05, 0.5])
         self.wreck_rate, self.sharing_trial = chance.choice([0, 0.1, 1]), chance.choice(["", "", "t2", "t19"])
         self.why_not_twice = chance.choice(["", "all would share a file"])
         self.instances, self.turns, self.log = [], 0, []
@@ -130,9 +132,8 @@ class FakeCluster:
         assert self.turns < MAX_TURNS, "the search does not end"
         if self.turns == self.interrupted_turn:
             self.interruption.set()
-        running = [each for each in self.instances if not each.has_ended][: self.threads]
+        running = [each for each in self.instances if not each.has_ended]
         for instance in running:
-            instance.has_thread = True
             instance.ran_concurrently |= len(running) > 1
             if self.chance.random() < 0.7:
                 instance.step()
@@ -146,21 +147,22 @@ def _fake_plan(monkeypatch):
     monkeypatch.setattr(pool, "TURN_S", 0)
 
 
-def run_search(cluster, disk, interruption=None, **options):
+def run_search(machine, disk, interruption=None, **options):
     experiment = SimpleNamespace(name="fake", expect=SimpleNamespace(accept={}))
-    job = Job(task="trials", files=[], digest="")
-    searcher = search.Searcher(job, experiment, ExploreOptions(**options), cluster, cluster, saved=disk)
+    job = Job(file="", digest="", name="fake", results="runs")
+    searcher = search.Searcher(job, experiment, ExploreOptions(**options), machine, disk)
     try:
-        searcher.run(interruption or threading.Event())
+        with patch.object(pool, "LocalInstance", machine.start):
+            searcher.run(interruption or threading.Event())
     except RunError:
-        assert cluster.failure_rate
-    assert all(each.has_ended for each in cluster.instances)
+        assert machine.failure_rate
+    assert all(each.has_ended for each in machine.instances)
 
 
-def counted(cluster, disk, *, repeats=False):
+def counted(machine, disk, *, repeats=False):
     """Return the name of each trial that counts, with its instance."""
     runs = [run for run in disk.record.runs if run.repeats == repeats]
-    return [(name, cluster.instances[int(disk.folder.joinpath(*run.path).name)]) for run in runs for name in run.trials]
+    return [(name, machine.instances[int(disk.folder.joinpath(*run.path).name)]) for run in runs for name in run.trials]
 
 
 @pytest.mark.rows(ci=1)
@@ -168,17 +170,17 @@ def counted(cluster, disk, *, repeats=False):
 @pytest.mark.parametrize(("workers", "limit"), [(1, None), (2, None), (4, None), (3, 12)])
 def test_a_search_ends_and_counts_each_trial_once(workers, limit):
     for seed in range(25):
-        cluster, disk = FakeCluster(seed), FakeDisk()
-        run_search(cluster, disk, workers=workers, limit=limit)
-        trials, repeated = counted(cluster, disk), counted(cluster, disk, repeats=True)
+        machine, disk = FakeMachine(seed), FakeDisk()
+        run_search(machine, disk, workers=workers, limit=limit)
+        trials, repeated = counted(machine, disk), counted(machine, disk, repeats=True)
         assert len(dict(trials)) == len(trials) <= (limit or len(PLAN)), seed
-        alone = repeated + trials if cluster.why_not_twice else repeated
-        assert not any(instance.ran_concurrently for name, instance in alone if name == cluster.sharing_trial), seed
-        if not cluster.failure_rate:
+        alone = repeated + trials if machine.why_not_twice else repeated
+        assert not any(instance.ran_concurrently for name, instance in alone if name == machine.sharing_trial), seed
+        if not machine.failure_rate:
             assert len(trials) == (limit or len(PLAN)), seed
             assert dict(repeated).keys() == BUGS & dict(trials).keys(), seed
-        if not cluster.sharing_trial:
-            assert sum(len(each.trials) for each in cluster.instances) == len(trials + repeated), seed
+        if not machine.sharing_trial:
+            assert sum(len(each.trials) for each in machine.instances) == len(trials + repeated), seed
 
 
 @pytest.mark.thorough
@@ -188,25 +190,25 @@ def test_each_name_to_review_is_repeated_once_and_after_the_plan(workers, monkey
     tables = {"t1": ["audit"], "t3": ["audit"], "t7": ["audit", "payments"], "t9": ["errors"], "t11": ["payments"]}
     monkeypatch.setitem(globals(), "QUESTIONS", tables)
     for seed in range(10):
-        cluster, disk = FakeCluster(seed), FakeDisk()
-        cluster.failure_rate, cluster.sharing_trial = 0, ""
-        run_search(cluster, disk, workers=workers)
-        assert dict(counted(cluster, disk, repeats=True)).keys() == {"t1", "t9", "t11"}, seed
-        assert [each for each in cluster.log if each in ("trial", "repetition")][-3:] == ["repetition"] * 3, seed
+        machine, disk = FakeMachine(seed), FakeDisk()
+        machine.failure_rate, machine.sharing_trial = 0, ""
+        run_search(machine, disk, workers=workers)
+        assert dict(counted(machine, disk, repeats=True)).keys() == {"t1", "t9", "t11"}, seed
+        assert [each for each in machine.log if each in ("trial", "repetition")][-3:] == ["repetition"] * 3, seed
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("workers", [1, 3])
 def test_a_resumed_search_runs_only_the_trials_and_repetitions_that_are_left(workers):
     for seed in range(15):
-        cluster, disk = FakeCluster(seed), FakeDisk()
-        cluster.failure_rate, cluster.sharing_trial = 0, ""
-        run_search(cluster, disk, cluster.interruption, workers=workers)
-        before = len(counted(cluster, disk))
-        run_search(cluster, disk, workers=workers, limit=2)
-        assert len(counted(cluster, disk)) == min(before + 2, len(PLAN)), seed
-        run_search(cluster, disk, workers=workers)
-        ran = [name for each in cluster.instances for name in each.trials]
+        machine, disk = FakeMachine(seed), FakeDisk()
+        machine.failure_rate, machine.sharing_trial = 0, ""
+        run_search(machine, disk, machine.interruption, workers=workers)
+        before = len(counted(machine, disk))
+        run_search(machine, disk, workers=workers, limit=2)
+        assert len(counted(machine, disk)) == min(before + 2, len(PLAN)), seed
+        run_search(machine, disk, workers=workers)
+        ran = [name for each in machine.instances for name in each.trials]
         assert sorted(ran) == sorted([*(trial.name for trial in PLAN), *BUGS]), seed
         assert not disk.record.is_interrupted
 
@@ -215,13 +217,13 @@ def test_a_resumed_search_runs_only_the_trials_and_repetitions_that_are_left(wor
 @pytest.mark.parametrize("workers", [1, 2, 4])
 def test_a_suspect_is_printed_and_then_confirmed_before_any_other_trial(workers):
     for seed in range(15):
-        cluster = FakeCluster(seed)
-        cluster.failure_rate, cluster.why_not_twice = 0, ""
-        run_search(cluster, FakeDisk(), workers=workers)
-        assert cluster.log.count("New suspect") == len(BUGS), seed
-        for position, line in enumerate(cluster.log):
+        machine = FakeMachine(seed)
+        machine.failure_rate, machine.why_not_twice = 0, ""
+        run_search(machine, FakeDisk(), workers=workers)
+        assert machine.log.count("New suspect") == len(BUGS), seed
+        for position, line in enumerate(machine.log):
             if line == "New suspect":
-                assert "trial" not in cluster.log[position : cluster.log.index("Found", position)], seed
+                assert "trial" not in machine.log[position : machine.log.index("Found", position)], seed
 
 
 @pytest.mark.parametrize(("doubt", "repeated"), [("", ["t2"]), ("It may be late.", ["t2", "t19"])])
@@ -229,44 +231,44 @@ def test_a_cause_is_repeated_again_only_if_a_later_suspect_can_remove_a_doubt(mo
     [first] = suspects_in("t2")
     suspects = {"t2": replace(first, symptom=replace(first.symptom, doubt=doubt)), "t19": replace(first, name="t19")}
     monkeypatch.setitem(globals(), "suspects_in", lambda name: [suspects[name]] if name in suspects else [])
-    cluster, disk = FakeCluster(0), FakeDisk()
-    cluster.failure_rate, cluster.sharing_trial = 0, ""
-    run_search(cluster, disk, workers=1)
-    assert [name for name, _ in counted(cluster, disk, repeats=True)] == repeated
+    machine, disk = FakeMachine(0), FakeDisk()
+    machine.failure_rate, machine.sharing_trial = 0, ""
+    run_search(machine, disk, workers=1)
+    assert [name for name, _ in counted(machine, disk, repeats=True)] == repeated
 
 
 def test_the_plan_makes_way_if_a_third_instance_never_works(monkeypatch):
     def start(job, listener):
-        instance = FakeCluster.start(cluster, job, listener)
-        if sum(not each.has_ended for each in cluster.instances) > 2:
-            instance.steps[1] = instance.steps[2] = ScenarioPassed(exit_count=100)
+        instance = FakeMachine.start(machine, job, listener)
+        if sum(not each.has_ended for each in machine.instances) > 2:
+            instance.steps[0] = instance.steps[1] = ScenarioPassed(exit_count=100)
         return instance
 
-    cluster, disk = FakeCluster(0), FakeDisk()
-    cluster.threads, cluster.failure_rate, cluster.wreck_rate, cluster.sharing_trial = 4, 0, 0, ""
-    monkeypatch.setattr(cluster, "start", start)
-    run_search(cluster, disk, workers=2)
-    assert {name for name, _ in counted(cluster, disk, repeats=True)} == BUGS
+    machine, disk = FakeMachine(0), FakeDisk()
+    machine.failure_rate, machine.wreck_rate, machine.sharing_trial = 0, 0, ""
+    monkeypatch.setattr(machine, "start", start)
+    run_search(machine, disk, workers=2)
+    assert {name for name, _ in counted(machine, disk, repeats=True)} == BUGS
 
 
 def test_a_trial_that_never_ends_does_not_outlast_the_time(monkeypatch):
     monkeypatch.setattr(stop_rule, "OVERTIME_S", 0)
     monkeypatch.setattr(FakeInstance, "send", lambda *_: None)
-    cluster, disk = FakeCluster(0), FakeDisk()
-    cluster.failure_rate = 0
-    run_search(cluster, disk, workers=1, seconds=0)
+    machine, disk = FakeMachine(0), FakeDisk()
+    machine.failure_rate = 0
+    run_search(machine, disk, workers=1, seconds=0)
     assert disk.record.why_stopped == "--time was reached"
 
 
 def test_a_long_search_ends_with_its_first_confirmed_bug_and_can_be_resumed(monkeypatch):
     monkeypatch.setattr(stop_rule, "MAX_TOTAL_MINUTES_WITH_BUG", 0)
-    cluster, disk = FakeCluster(0), FakeDisk()
-    cluster.threads, cluster.failure_rate, cluster.wreck_rate, cluster.sharing_trial = 4, 0, 0, ""
-    run_search(cluster, disk, workers=2)
-    assert [name for name, _ in counted(cluster, disk, repeats=True)] == ["t2"]
+    machine, disk = FakeMachine(0), FakeDisk()
+    machine.failure_rate, machine.wreck_rate, machine.sharing_trial = 0, 0, ""
+    run_search(machine, disk, workers=2)
+    assert [name for name, _ in counted(machine, disk, repeats=True)] == ["t2"]
     assert "a bug was confirmed" in disk.record.why_stopped
-    run_search(cluster, disk, workers=2)
-    assert len(counted(cluster, disk)) == len(PLAN)
+    run_search(machine, disk, workers=2)
+    assert len(counted(machine, disk)) == len(PLAN)
 
 
 def test_other_commits_are_a_changed_plan_but_the_noise_of_a_warm_up_is_not():

@@ -35,7 +35,7 @@ TRIALS = {
 def run_trials(cache):
     """Return how often a new instance restarts its programs, its reference and judgements, and its cache."""
     reports = SimpleQueue()
-    instance = LocalInstance(job_for(Path("till.toml"), [], task="trials", name="till", results="results"), reports.put)
+    instance = LocalInstance(job_for(Path("till.toml"), [], name="till", results="results"), reports.put)
     for order in (UseTrialCache(cache), *(RunTrial(name, fault, set()) for name, fault in TRIALS.items()), Finish()):
         instance.send(order)
     while not isinstance(report := reports.get(), InstanceEnded):
@@ -76,7 +76,7 @@ def test_the_instance_for_suspects_gets_what_all_others_have_learned_once():
     ]
     repeater, orders = Worker(Duty.REPEAT, is_admitted=True), []
     repeater.instance = SimpleNamespace(send=orders.append)
-    pool = WorkerPool(None, None, 2, SimpleNamespace(earlier_workers=lambda: [*workers, repeater]))
+    pool = WorkerPool(None, 2, SimpleNamespace(earlier_workers=lambda: [*workers, repeater]))
 
     pool.share_trial_cache()
     pool.share_trial_cache()

@@ -19,7 +19,7 @@ def warm_up(known, poll):
     """Return the judge of a new instance, and its lessons."""
     write_till(POLL=poll)
     reports = SimpleQueue()
-    instance = LocalInstance(job_for(Path("till.toml"), [], task="trials", name="till", results="results"), reports.put)
+    instance = LocalInstance(job_for(Path("till.toml"), [], name="till", results="results"), reports.put)
     instance.send(UseWarmUpCache(known))
     instance.send(Finish())
     while not isinstance(report := reports.get(), InstanceEnded):
