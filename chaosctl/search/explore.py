@@ -45,8 +45,6 @@ class ExploreOptions:
     limit: int | None = None
     """The number of single faults to try at most, or of crashes at the failpoints of a service."""
     seconds: float | None = None
-    is_thorough: bool = False
-    """For an application: whether every message gets faults, and not only one of each group."""
     only: tuple[str, ...] = ()
     """For an application: only requests whose name contains one of these texts get trials."""
     workers: int | None = None

@@ -67,15 +67,12 @@ def test_an_error_points_to_the_trial_file(right, wrong, line_and_message):
 AT_JOB = 'when = { from = "api", to = "broker", message = "RPUSH payments" }'
 PAUSE = f'{AT_JOB}, target = "api", by = "pause"'
 KEYS = {
-    "reset": f"{AT_JOB}, burst = 3",
-    "link-reset": 'from = "api", to = "db", duration = "1s"',
+    "reset": AT_JOB,
     "half-open": AT_JOB,
-    "status": f"{AT_JOB}, status = 429",
-    "delay": f'{AT_JOB}, amount = {{ random = ["1s", "2s"] }}',
     "hold": f'{AT_JOB}, until = "compensation"',
     "race": f'{AT_JOB}, against = "another-user", until = "poll"',
     "crash": 'target = "db", restart_after = "12s"',
-    "failover": f'{PAUSE}, standby = true, against = "itself"',
+    "failover": PAUSE,
 }
 
 
@@ -100,7 +97,7 @@ def test_each_kind_survives_a_regression_test_a_saved_run_and_a_record(kind):
 def test_an_editor_accepts_each_kind_and_no_key_of_another():
     validator = jsonschema.Draft202012Validator(schema(catalogue()))
     assert validator.is_valid(tomli.loads(file_with(*KEYS.items())))
-    assert not validator.is_valid(tomli.loads(file_with(("half-open", KEYS["reset"]))))
+    assert not validator.is_valid(tomli.loads(file_with(("half-open", KEYS["hold"]))))
 
 
 def test_the_saved_run_of_a_search_is_a_file_of_trials_although_it_lists_none():
@@ -118,11 +115,7 @@ def test_the_saved_run_of_a_search_is_a_file_of_trials_although_it_lists_none():
         ("reset", f'{AT_JOB}, at = "1s"', 'unknown key "at"'),
         ("reset", 'when = { event = "a", message = "b" }', 'unknown key "event"'),
         ("reset", 'when = { from = "apy", message = "a" }', 'Did you mean "api"'),
-        ("reset", "burst = 3", "when: is missing"),
-        ("link-reset", 'from = "api", to = "dbb", duration = "1s"', 'Did you mean "db"'),
-        ("link-reset", 'from = "api", to = "db", duration = "0s"', "more than 0"),
-        ("status", 'when = { message = "answer to POST /pay" }', "responds to a call"),
-        ("delay", AT_JOB, "amount: is missing"),
+        ("reset", "count = 3", "when: is missing"),
         ("hold", f'{AT_JOB}, until = "poll"', "until: "),
         ("hold", 'when = { message = "answer to POST /pay" }, until = "compensation"', "only a call has retries"),
         ("race", f'{AT_JOB}, againts = "itself"', 'Did you mean "against"'),
@@ -130,8 +123,6 @@ def test_the_saved_run_of_a_search_is_a_file_of_trials_although_it_lists_none():
         ("race", f'{AT_JOB}, against = "cancel"', 'unknown operation "cancel"'),
         ("crash", 'target = "random", restart_after = "1s"', 'unknown service "random"'),
         ("crash", 'target = "db"', "restart_after: is missing"),
-        ("failover", f'{PAUSE}, duration = "1s"', "belongs to link-reset"),
-        ("failover", f'{AT_JOB}, target = "api", by = "crash", against = "itself"', 'needs by = "pause"'),
         ("failover", f'{AT_JOB}, target = "worker", by = "pause"', "a message of the `target`"),
         ("failover", PAUSE.replace('"api"', '"worker"'), "program with `replicas`"),
     ],
@@ -184,7 +175,7 @@ def test_validate_lists_the_trials():
 
 def test_shrinking_leaves_only_the_trial_that_fails():
     reduction = Reduction(
-        load(file_with(*KEYS.items()), catalogue()), lambda each: any(trial.is_burst for trial in each.trials)
+        load(file_with(*KEYS.items()), catalogue()), lambda each: any(trial.kind == "reset" for trial in each.trials)
     )
     reduction.reduce_once()
     assert [trial.kind for trial in reduction.smallest.trials] == ["reset"]

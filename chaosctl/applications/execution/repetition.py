@@ -4,8 +4,6 @@ A trial with a `count` runs up to that many times, until it goes wrong. Each of 
 
 - The fault did not happen, and that may have been chance.
 - The scenario has timed out while we waited for late work, so its assertions did not count.
-- A failover gets a *follow-up*: one more request after the failed replica is back (`injection/failover.py`).
-- The programs were restarted before that follow-up, so the failover has to happen again.
 """
 
 from msgspec.structs import replace
@@ -31,31 +29,18 @@ class TrialRepeater:
         planned = Trial(name=name, fault=fault.model_copy(update={"name": None, "count": 1}))
         trial = await self._run_and_record(planned, futile_waits)
         for _ in range(1, fault.count):
-            is_impossible = trial.not_injected_reason and not trial.is_follow_up
-            if is_impossible or self.looks_wrong(trial):
+            if trial.not_injected_reason or self.looks_wrong(trial):
                 break
             trial = await self._run_and_record(planned, futile_waits)
         return trial
 
     async def _run_and_record(self, planned: Trial, futile_waits: FutileWaits) -> Trial:
-        """Run and record a trial, and its follow-up if it needs one.
-
-        If there is a follow-up, we return its record, except when only the trial itself looks wrong.
-        """
         trial = await self._runner.run(planned, futile_waits)
         if _may_be_injected_next_time(trial):
             trial = await self._runner.run(planned, futile_waits)
-        # The follow-up looks for a second leader that the failover has left. A restart ends any second leader.
-        if self._needs_follow_up(trial) and self._runner.health.has_restarted_since_fault:
-            trial = await self._runner.run(planned, futile_waits)
         trial = await self._with_assertions(trial, planned, futile_waits)
-        self._record(trial)
-
-        if self._needs_follow_up(trial):
-            follow_up = await self._runner.run_follow_up(planned, trial.injection.absence, futile_waits)
-            self._record(follow_up)
-            if self.looks_wrong(follow_up) or not self.looks_wrong(trial):
-                return follow_up
+        self._journal.event(TrialEnded, trial=trial)
+        self._reference.trials.append(trial)
         return trial
 
     async def _with_assertions(self, trial: Trial, planned: Trial, futile_waits: FutileWaits) -> Trial:
@@ -75,18 +60,8 @@ class TrialRepeater:
         has_waited_for_same_work = again.waiting.is_cut_short and not again.waiting.pending
         return replace(trial, scenario=again.scenario) if has_waited_for_same_work else trial
 
-    def _record(self, trial: Trial) -> None:
-        self._journal.event(TrialEnded, trial=trial)
-        self._reference.trials.append(trial)
-
     def looks_wrong(self, trial: Trial) -> bool:
         return not isinstance(next_step(trial, self._reference), NothingWrong)
-
-    def _needs_follow_up(self, trial: Trial) -> bool:
-        if not trial.is_failover or trial.race or trial.not_injected_reason:
-            return False
-        advice = next_step(trial, self._reference)
-        return isinstance(advice, NothingWrong) or advice.is_question
 
 
 def _may_be_injected_next_time(trial: Trial) -> bool:

@@ -31,14 +31,14 @@ from chaosctl.applications.execution.follow_up.stacks import StackWatcher
 from chaosctl.applications.execution.futile_waits import FutileWaits
 from chaosctl.applications.execution.harness import Harness
 from chaosctl.applications.execution.injection.attempts import Attempts
-from chaosctl.applications.execution.injection.failover import Failover, failover_for
+from chaosctl.applications.execution.injection.failover import Failover
 from chaosctl.applications.execution.injection.injection import Injector
 from chaosctl.applications.execution.scenario.playback import Diverged, ScenarioStep
 from chaosctl.applications.execution.scenario.serial_order import serial_orders
 from chaosctl.applications.execution.warm_up.replicas import Replicas
-from chaosctl.applications.experiment.trials import CrashTrial
+from chaosctl.applications.experiment.trials import CrashTrial, FailoverTrial
 from chaosctl.applications.oracle.next_step import SampleAgain, next_step
-from chaosctl.applications.records.trials import Absence, Injection, RecoveryResult, ScenarioResult, Trial
+from chaosctl.applications.records.trials import Injection, RecoveryResult, ScenarioResult, Trial
 from chaosctl.experiment.suggestions import unknown_name_text
 from chaosctl.faults.schedule import Schedule
 from chaosctl.services.experiment.default_plan import OUTAGE_S
@@ -64,14 +64,6 @@ class TrialRunner:
     async def run(self, planned: Trial, futile_waits: FutileWaits) -> Trial:
         """Run a planned trial, and return it with the records of its phases."""
         await self.health.renew_if_silenced()
-        return await self._run(planned, futile_waits)
-
-    async def run_follow_up(self, planned: Trial, absence: Absence | None, futile_waits: FutileWaits) -> Trial:
-        """Send one more request after a failover, to the programs as the `absence` of a replica has left them."""
-        follow_up = replace(planned, is_follow_up=absence is not None, injection=Injection(absence=absence))
-        return await self._run(follow_up, futile_waits)
-
-    async def _run(self, planned: Trial, futile_waits: FutileWaits) -> Trial:
         self.health.begin_trial()
         self.harness.client.forget_messages()
         earlier_ids = set(self.harness.client.ids)  # Each request ID that appears later belongs to this trial.
@@ -86,7 +78,7 @@ class TrialRunner:
             reason = str(error)
             recovery = await self.health.probe(None, futile_waits)
         self._allow_late_changes(earlier_ids)
-        return replace(planned, injection=replace(planned.injection, not_injected_reason=reason), recovery=recovery)
+        return replace(planned, injection=Injection(not_injected_reason=reason), recovery=recovery)
 
     async def _run_phases(
         self, planned: Trial, steps: list[ScenarioStep], futile_waits: FutileWaits, earlier_ids: set[str]
@@ -125,7 +117,9 @@ class TrialRunner:
     async def _observe(self, planned: Trial, attempts: Attempts, futile_waits: FutileWaits) -> Trial:
         """Inject the fault, wait for late work, and return the trial with its answers and changes."""
         harness = self.harness
-        failover = failover_for(planned, self.replicas, self.schedule, futile_waits)
+        failover = None
+        if isinstance(planned.fault, FailoverTrial):
+            failover = Failover(planned.name, planned.fault, self.replicas, self.schedule)
         with self.stacks.watching(planned) as marks:
             sent = await self._send(planned, attempts, failover, futile_waits)
             if not sent.not_injected_reason:
@@ -197,7 +191,7 @@ class TrialRunner:
         """
         request = self.harness.reference.warm_up.request(trial.requests[0])
         transactions = {message.exchange for message in request.messages if message.commits}
-        if trial.race or trial.fault.is_burst or len(transactions) < 2:
+        if trial.race or len(transactions) < 2:
             return []
         queries = self.harness.application.queries
         redises = queries.services_that_answer("redis")
@@ -216,7 +210,7 @@ class TrialRunner:
         if trial.waiting.pending or (has_background and trial.may_break_something):
             return True
         has_waited_for_timer = trial.until is not None  # A message was held until a timeout, for example.
-        is_end_unknown = trial.not_injected_reason or has_waited_for_timer or trial.fault.is_burst
+        is_end_unknown = trial.not_injected_reason or has_waited_for_timer
         # After an error without an HTTP status, the program may still be working on the request.
         is_unanswered = any(answer.is_error and not answer.status.isdigit() for answer in trial.answers)
         return bool(is_end_unknown) or is_unanswered

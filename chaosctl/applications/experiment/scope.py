@@ -2,7 +2,7 @@
 
 from chaosctl.applications.experiment.model import TrialExperiment
 from chaosctl.applications.experiment.trial_file import find_application, with_application
-from chaosctl.applications.experiment.trials import FailoverTrial, LinkResetTrial, TrialTable
+from chaosctl.applications.experiment.trials import FailoverTrial, TrialTable
 from chaosctl.experiment.catalogue import Catalogue
 from chaosctl.experiment.load import load_file
 from chaosctl.experiment.toml.diagnostics import Diagnostics
@@ -80,9 +80,6 @@ class TrialScope(ApplicationScope[TrialExperiment]):
     def _check_services(self, trial: TrialTable, path: KeyPath) -> None:
         if trial.trigger:
             check_when(self, trial.trigger.as_when(), (*path, "when"))
-        if isinstance(trial, LinkResetTrial):
-            self._check_node_or_role(trial.source, (*path, "from"), "service", ())
-            self._check_node_or_role(trial.dest, (*path, "to"), "service", ())
         if trial.failed_service:
             self._check_node_or_role(trial.failed_service, (*path, "target"), "service", ())
         if isinstance(trial, FailoverTrial) and not self.diagnostics.has_error_at(*path, "target"):

@@ -15,14 +15,14 @@ A *trial* sends one request to an application, with one fault. This one loses th
 from collections.abc import Mapping
 from typing import ClassVar, Literal, Self
 
-from pydantic import ConfigDict, Field, field_validator, model_validator
+from pydantic import ConfigDict, Field, model_validator
 
 from chaosctl.applications.experiment.faults import HoldOneMessage, ResetAll
 from chaosctl.experiment.fault_table import MAX_OCCURRENCES, When
 from chaosctl.experiment.table import TableModel, TableWithKinds
-from chaosctl.experiment.values import DurationRange, Range
+from chaosctl.experiment.values import DurationRange
 from chaosctl.faults.fault import Fault
-from chaosctl.faults.link_faults import Delay, HalfOpen, Reset, Status
+from chaosctl.faults.link_faults import HalfOpen, Reset
 from chaosctl.faults.node_faults import Crash, Pause
 from chaosctl.support.answer_labels import asked_label
 
@@ -33,14 +33,11 @@ ITSELF = "itself"
 ANOTHER_USER = "another-user"
 """The two values of `against` that name no request."""
 
-HoldEnd = Literal["timeout", "compensation", "recovery", "timer"]
+HoldEnd = Literal["timeout", "compensation", "timer"]
 RaceEnd = Literal["lock-expiry", "poll"]
 
 Until = Literal[HoldEnd, RaceEnd, "failover"]
 """What a trial waits for while it holds a message (`holds.py` and `failover.py` in `execution/injection/`)."""
-
-Failure = Literal["pause", "crash", "isolation"]
-"""How a replica fails in a failover."""
 
 
 class MessageTrigger(TableModel):
@@ -128,18 +125,13 @@ class TrialTable(TableWithKinds):
         return [self.request, self.rival if self.race == "together" else self.request]
 
     @property
-    def is_burst(self) -> bool:
-        """Whether it sends its request many times, so that only the recovery can be judged."""
-        return False
-
-    @property
     def is_crash(self) -> bool:
-        """Whether it kills a program or a server, as a failover may too."""
+        """Whether it kills a program or a server."""
         return isinstance(self.injected(), Crash)
 
     @property
     def is_reset(self) -> bool:
-        """Whether it resets connections, be it at one message, on a whole link, or to isolate a replica."""
+        """Whether it resets connections, be it at one message or to isolate a replica."""
         return isinstance(self.injected(), Reset)
 
 
@@ -161,47 +153,9 @@ class ResetTrial(TrialAtMessage):
     """
 
     kind: Literal["reset"] = "reset"
-    burst: int | None = Field(None, ge=2, le=MAX_OCCURRENCES)
-    """Sends the request again and again, until this many such messages have met a reset. A pool that leaks one
-    connection per error then runs empty. chaosctl checks only that the application recovers, and not its data."""
 
     def injected(self) -> Fault:
-        return Reset(when=self.when.as_when(), burst=self.burst)
-
-    @property
-    def is_burst(self) -> bool:
-        return self.burst is not None
-
-
-class LinkResetTrial(TrialTable):
-    """Resets every connection that one service uses or opens to another, from just before the request and for a while.
-
-    Both services keep running. This tests a link that the request itself does not use, such as that of a poll.
-    """
-
-    model_config = ConfigDict(populate_by_name=True)
-
-    kind: Literal["link-reset"] = "link-reset"
-    source: str = Field(alias="from")
-    """The service that calls. Of several replicas, only the active one is hit."""
-    dest: str = Field(alias="to")
-    """The service that it calls."""
-    duration: DurationRange
-    """How long the resets continue."""
-
-    @field_validator("duration")
-    @classmethod
-    def _check_duration(cls, duration: Range) -> Range:
-        if duration.low == 0:
-            raise ValueError("must be more than 0.")
-        return duration
-
-    def injected(self) -> Fault:
-        return Reset(source=self.source, dest=self.dest, duration=self.duration)
-
-    @property
-    def link(self) -> tuple[str, str]:
-        return self.source, self.dest
+        return Reset(when=self.when.as_when())
 
 
 class HalfOpenTrial(TrialAtMessage):
@@ -216,30 +170,6 @@ class HalfOpenTrial(TrialAtMessage):
         return HalfOpen(when=self.when.as_when())
 
 
-class StatusTrial(TrialAtMessage):
-    """Responds to an HTTP call or a mail with an error, in place of the service that should get it."""
-
-    kind: Literal["status"] = "status"
-    status: int = Field(503, ge=400, le=599)
-    """The HTTP status to respond with. A mail gets the matching SMTP code."""
-
-    def injected(self) -> Fault:
-        return Status(when=self.when.as_when(), status=self.status)
-
-
-class DelayTrial(TrialAtMessage):
-    """Delays a message by a fixed time, so that a worker can act before it arrives."""
-
-    may_break_something = False
-
-    kind: Literal["delay"] = "delay"
-    amount: DurationRange
-    """The extra time that the message takes."""
-
-    def injected(self) -> Fault:
-        return Delay(when=self.when.as_when(), amount=self.amount)
-
-
 class HoldTrial(TrialAtMessage):
     """Holds a message back until a timer of the application has fired, and then delivers it.
 
@@ -249,8 +179,7 @@ class HoldTrial(TrialAtMessage):
     kind: Literal["hold"] = "hold"
     until: HoldEnd
     """What must happen first. `timeout`: the caller gives up. `compensation`: it also runs out of retries, and undoes
-    its work. `recovery`: a program ends a prepared branch of a two-phase commit. `timer`: a broker checks back, or a
-    sweeper changes the rows of the request."""
+    its work. `timer`: a service that was told of the held transaction asks for its outcome."""
 
     @model_validator(mode="after")
     def _check_until(self) -> Self:
@@ -325,41 +254,31 @@ class CrashTrial(TrialTable):
 
 
 class FailoverTrial(TrialAtMessage):
-    """Fails the active replica of a program at one of its messages, until another replica has taken over.
+    """Holds a message of a program's active replica, and gives another replica the chance to do the same work.
 
-    The old replica then comes back, and must not act on what it knew before.
+    That work must happen only once, whichever replica believes that it is the leader.
     """
 
     kind: Literal["failover"] = "failover"
     target: str = Field(min_length=1)
-    """The program, which must have `replicas` and send the message in `when`. For a pause, it may also receive it."""
-    by: Failure
-    """How the replica fails. With `isolation`, its connections to the servers that choose the leader are reset."""
-    standby: bool = False
-    """Fails a standby before the request, in place of the active replica, whose message is then only held. This finds a
-    standby that takes an error for a free lease."""
-    against: str | None = None
-    """With `by = "pause"`: a second request, as in a race, which the new leader serves before the old one resumes."""
+    """The program, which must have `replicas` and send the message in `when`."""
+    by: Literal["pause", "isolation"]
+    """`pause` freezes the active replica until another has taken over, which finds a stale leader. `isolation` resets
+    the connections of a standby to the server that has the lease, which finds one that takes an error for a free
+    lease."""
 
     @model_validator(mode="after")
     def _check_keys(self) -> Self:
-        if self.against is not None and self.by != "pause":
-            raise ValueError('`against` needs by = "pause".')
-        is_paused_receiver = self.by == "pause" and self.when.dest == self.target
-        if self.when.source != self.target and not is_paused_receiver:
+        if self.when.source != self.target:
             raise ValueError(f'`when` must be a message of the `target`. Write from = "{self.target}" in it.')
         return self
 
     def injected(self) -> Fault:
         """Return the failure of the replica. `execution/injection/` holds the message, and chooses the moment."""
         when = self.when.as_when()
-        match self.by:
-            case "pause":
-                return Pause(when=when, target=self.target, until="failover")
-            case "crash":
-                return Crash(when=when, target=self.target, until="failover")
-            case "isolation":
-                return ResetAll(when=when, target=self.target)
+        if self.by == "pause":
+            return Pause(when=when, target=self.target, until="failover")
+        return ResetAll(when=when, target=self.target)
 
     @property
     def failed_service(self) -> str:
@@ -368,10 +287,6 @@ class FailoverTrial(TrialAtMessage):
     @property
     def held_until(self) -> Until:
         return "failover"
-
-    @property
-    def rival(self) -> str | None:
-        return self.against
 
 
 def race_against(rival: str) -> Race:
@@ -382,10 +297,7 @@ def race_against(rival: str) -> Race:
 
 TRIALS: dict[str, type[TrialTable]] = {
     "reset": ResetTrial,
-    "link-reset": LinkResetTrial,
     "half-open": HalfOpenTrial,
-    "status": StatusTrial,
-    "delay": DelayTrial,
     "hold": HoldTrial,
     "race": RaceTrial,
     "crash": CrashTrial,

@@ -66,10 +66,8 @@ The files
         outcomes.py          which request of a route succeeds, and which are undone on purpose
         column_values.py     the final and the intermediate values of each column
         partial_work.py      what a failed attempt has left beside a successful one
-        half_done.py         what the client's retry had to repair
-        traits.py            which row a change has hit, the order in arrays, and times within texts
     wording/                 how a report says it
-        symptoms.py          the title and the details, with differences.py, holds.py and failovers.py
+        symptoms.py          the title and the details, with differences.py and holds.py
         places.py            where to look: statements and commits, with stacks.py for stack traces
         remedies.py          the usual fix
     verdict/                 what all trials add up to

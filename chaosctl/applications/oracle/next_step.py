@@ -43,11 +43,8 @@ class Wait:
 class SampleAgain:
     """Something looks wrong. The fields say what, so that the runner can choose the reference runs to add."""
 
-    differs_in: Literal["rows", "traits", "answers"] | None
-    """What differs from the reference runs, or None if something else is wrong, such as a stuck program.
-
-    "traits" means that only details differ, such as which row has changed (`rules/traits.py`).
-    """
+    differs_in: Literal["rows", "answers"] | None
+    """What differs from the reference runs, or None if something else is wrong, such as a stuck program."""
     tables: tuple[str, ...]
     """The tables, stubs and effects that are wrong in the most certain symptom."""
     is_question: bool
@@ -212,9 +209,7 @@ def _is_undone(analysis: TrialAnalysis) -> bool:
     return not is_other_attempt_done or may_be_either_request
 
 
-def _what_differs(symptoms: list[Symptom]) -> Literal["rows", "traits", "answers"] | None:
-    if {symptom.kind for symptom in symptoms} == {"other trait"}:
-        return "traits"
+def _what_differs(symptoms: list[Symptom]) -> Literal["rows", "answers"] | None:
     if any(symptom.differences for symptom in symptoms):
         return "rows"
     if any(symptom.is_about_answers for symptom in symptoms):

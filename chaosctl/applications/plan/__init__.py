@@ -8,9 +8,9 @@ Nothing here touches a running program, so the same warm-up always gives the sam
 
     trials.py       the whole plan and its order; start here
     requests.py     the messages of one request, at which the next four modules aim
-    faults.py       resets, crashes, delays and refusals
+    faults.py       resets and crashes
     failovers.py    faults of one replica, until another takes over
     races.py        two requests at once; race_ranking.py tells where to hold the first
     holds.py        the messages that are held until a timer of the application fires
-    selection.py    applies `--only` and `--thorough`; the search calls this module
+    selection.py    applies `--only`; the search calls this module
 """

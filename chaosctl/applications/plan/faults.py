@@ -1,17 +1,14 @@
-"""The resets, crashes, delays and refusals that are possible for one request. `trials.py` has a table of them."""
+"""The resets, crashes and holds that are possible for one request. `trials.py` says which the plan has."""
 
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Iterator, Sequence
 
 from chaosctl.applications.experiment.trials import (
     CrashTrial,
-    DelayTrial,
     HalfOpenTrial,
     HoldEnd,
     HoldTrial,
-    LinkResetTrial,
     ResetTrial,
-    StatusTrial,
     TrialTable,
 )
 from chaosctl.applications.plan.requests import RequestMessages, in_turns, trigger_at
@@ -24,23 +21,15 @@ from chaosctl.support.answer_labels import asked_label
 RESTART_AFTER_S = 0.01
 """How long a program stays down after a trial has killed it."""
 
-LINK_RESET_S = 1.0
-
-MIN_DELAY_S = 0.7
-"""The shortest delay. It gives workers that poll for jobs the time to act while the message is held."""
 
 MAX_LOST_COMMITS = 4
-MAX_DELAYS = 3
-"""How many commits of one request the default plan loses, and how many it delays, at most."""
+"""How many commits of one request the default plan loses at most."""
 
 
 def default_faults(request: RequestMessages) -> Iterator[PlannedTrial]:
-    """Yield the faults of the default plan. Within each kind, those that find most bugs come first."""
+    """Yield the resets and crashes of a request. Within each kind, those that find most bugs come first."""
     yield from (reset(request, message) for message in _messages_to_reset(request))
     yield from (crash(request, request.program_of(message), message) for message in _window_ends(request))
-    yield from (_status(request, call) for call in request.stub_calls if call.is_refusable)
-    if request.known.is_async:
-        yield from (_delay(request, commit) for commit in _spread(request.commits, MAX_DELAYS))
 
 
 def faults_beside(request: RequestMessages, requests: list[RequestMessages]) -> list[PlannedTrial]:
@@ -64,24 +53,6 @@ def faults_beside(request: RequestMessages, requests: list[RequestMessages]) -> 
     their_faults = [each.fault.model_copy(update={"request": request.name}) for each in default_faults(successes[0])]
     already_tried = [fault for fault in their_faults if fault.trigger in common_triggers]
     return [trial for trial in faults if trial.fault not in already_tried]
-
-
-def all_faults_at(
-    request: RequestMessages, message: UsualMessage, *, is_in_transaction: bool
-) -> Iterator[PlannedTrial]:
-    program = request.program_of(message)
-    yield reset(request, message)
-    # A crash anywhere in a transaction rolls all of it back, so within a transaction we crash only at the commit.
-    if message.commits or not is_in_transaction:
-        yield crash(request, program, message)
-    if message.commits or not message.is_answer:
-        yield _delay(request, message)
-    if message in request.commit_answers:
-        yield half_open(request, message)
-        # Also crash the service that has just confirmed the commit, both briefly and for long.
-        if message.callee != program and request.warm_up.role_of(message.callee) != "stub":
-            yield crash(request, message.callee, message)
-            yield crash(request, message.callee, message, is_outage=True)
 
 
 def crash_of(request: RequestMessages, service: str) -> PlannedTrial | None:
@@ -113,19 +84,19 @@ def _messages_to_reset(request: RequestMessages) -> list[UsualMessage]:
         to_client = [message for message in request.without_repeats if message.dest == CLIENTS]
     some_commits = _spread(request.commits, MAX_LOST_COMMITS)
     around_commits = in_turns([answers + unanswered, some_commits])
-    return [*around_commits, *request.deliveries, *to_client, *_first_and_last_calls(request)]
+    return [*around_commits, *request.deliveries, *to_client, *_first_calls(request)]
 
 
-def _first_and_last_calls(request: RequestMessages) -> list[UsualMessage]:
-    """Return for each link the first and the last of the calls that are not commits. A single call comes twice."""
-    by_link = defaultdict(list)
+def _first_calls(request: RequestMessages) -> list[UsualMessage]:
+    """Return for each link the first call that is no commit, whose error a program may replace by a default."""
+    by_link: dict[tuple[str, str], UsualMessage] = {}
     for message in request.without_repeats:
         if message.commits or message.is_answer or message.caller == CLIENTS:
             continue
         # Skip calls to a server that touch no data, such as BEGIN.
         if message.reads or message.writes or request.warm_up.role_of(message.dest) != "server":
-            by_link[message.source, message.dest].append(message)
-    return [message for on_link in by_link.values() for message in (on_link[0], on_link[-1])]
+            by_link.setdefault((message.source, message.dest), message)
+    return list(by_link.values())
 
 
 def _window_ends(request: RequestMessages) -> Iterator[UsualMessage]:
@@ -147,14 +118,9 @@ def _window_ends(request: RequestMessages) -> Iterator[UsualMessage]:
 # One trial of each kind.
 
 
-def reset(request: RequestMessages, message: UsualMessage, burst: int | None = None) -> PlannedTrial:
-    fault = ResetTrial(request=request.name, when=trigger_at(message), burst=burst)
-    return _planned(request, fault, f"{burst} resets" if burst else "reset", message)
-
-
-def link_reset(request: RequestMessages, source: str, dest: str) -> PlannedTrial:
-    fault = LinkResetTrial(request=request.name, source=source, dest=dest, duration=_exactly(LINK_RESET_S))
-    return _planned(request, fault, f"reset of {source} -> {dest}", None)
+def reset(request: RequestMessages, message: UsualMessage) -> PlannedTrial:
+    fault = ResetTrial(request=request.name, when=trigger_at(message))
+    return _planned(request, fault, "reset", message)
 
 
 def half_open(request: RequestMessages, message: UsualMessage) -> PlannedTrial:
@@ -181,21 +147,6 @@ def hang(request: RequestMessages, answer: UsualMessage) -> PlannedTrial:
 def hold_until(request: RequestMessages, message: UsualMessage, until: HoldEnd) -> PlannedTrial:
     fault = HoldTrial(request=request.name, when=trigger_at(message), until=until)
     return _planned(request, fault, f"hold until {until}", message)
-
-
-def _status(request: RequestMessages, call: UsualMessage) -> PlannedTrial:
-    fault = StatusTrial(request=request.name, when=trigger_at(call))
-    return _planned(request, fault, str(fault.status), call)
-
-
-def _delay(request: RequestMessages, message: UsualMessage) -> PlannedTrial:
-    """Return a delay. If the program has replicas, another one polls meanwhile."""
-    program = request.warm_up.services[request.program_of(message)]
-    delay_s = MIN_DELAY_S
-    if program.replicas > 1:
-        delay_s = max(delay_s, request.warm_up.work_pause_s)
-    fault = DelayTrial(request=request.name, when=trigger_at(message), amount=_exactly(round(delay_s, 1)))
-    return _planned(request, fault, "delay", message)
 
 
 def _planned(request: RequestMessages, fault: TrialTable, action: str, message: UsualMessage | None) -> PlannedTrial:

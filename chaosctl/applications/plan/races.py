@@ -8,7 +8,7 @@ from chaosctl.applications.plan.requests import RequestMessages, in_turns, trigg
 from chaosctl.applications.records.exploration import PlannedTrial
 from chaosctl.applications.records.warm_up import UsualMessage
 
-RACES_WITH_ITSELF = (ITSELF, ANOTHER_USER)
+_RACES_WITH_ITSELF = (ITSELF, ANOTHER_USER)
 
 MAX_HOLDS: dict[Race, int] = {"together": 3, "twice": 4, "two-users": 2}
 """At how many different messages a request is held at most, for each kind of race."""
@@ -17,7 +17,7 @@ MAX_HOLDS: dict[Race, int] = {"together": 3, "twice": 4, "two-users": 2}
 def races_with_itself(request: RequestMessages) -> Iterator[PlannedTrial]:
     holds = _holds(request, request.messages, shared=set())
     races_by_rival = []
-    for against in RACES_WITH_ITSELF:
+    for against in _RACES_WITH_ITSELF:
         limit = MAX_HOLDS[race_against(against)]
         races_by_rival.append([race_at(request, message, against) for message in holds[:limit]])
     yield from in_turns(races_by_rival)
@@ -52,11 +52,11 @@ def race_at(
     If both requests share a connection, that hold blocks the second request too. For this case the trial gets a
     `fallback`, which holds the last answer that the program receives before the message.
     """
-    action = f"{race_text(against)}, held"
+    action = f"{_race_text(against)}, held"
     if until:
         action += f" until {until}"
     # A pass requires one plain race of each kind of the request with itself.
-    is_required = against in RACES_WITH_ITSELF and not until
+    is_required = against in _RACES_WITH_ITSELF and not until
 
     def held_at(held: UsualMessage) -> PlannedTrial:
         fault = RaceTrial(request=request.name, when=trigger_at(held), against=against, until=until)
@@ -71,7 +71,7 @@ def race_at(
     return trial
 
 
-def race_text(against: str) -> str:
+def _race_text(against: str) -> str:
     """Return how the name of a race begins."""
     race = race_against(against)
     return f"race with {against}" if race == "together" else f"race ({race})"

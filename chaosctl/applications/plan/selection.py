@@ -2,12 +2,11 @@
 
 from collections.abc import Iterable
 
-from chaosctl.applications.plan.trials import default_plan, thorough_additions
+from chaosctl.applications.plan.trials import default_plan
 from chaosctl.applications.records.exploration import PlannedTrial
 from chaosctl.applications.records.warm_up import KnownRequest, WarmUp, route_of
 from chaosctl.experiment.suggestions import join_names
 from chaosctl.search.explore import ExploreOptions
-from chaosctl.search.fault_sites import MAX_OCCURRENCES
 from chaosctl.support.errors import BadInput
 
 
@@ -25,11 +24,6 @@ def select_trials(warm_up: WarmUp, options: ExploreOptions) -> tuple[list[Planne
         notes.append(f"Services with exclude: {join_names(left_out_services)}.")
 
     plan = default_plan(warm_up, requests)
-    additions = thorough_additions(warm_up, requests, plan, MAX_OCCURRENCES)
-    if options.is_thorough:
-        plan += additions
-    elif additions:
-        notes.append(f"--thorough adds {len(additions)} trials: each kind of fault at every message.")
 
     faults = [trial.fault.injected() for trial in plan]
     impossible_kinds = {}

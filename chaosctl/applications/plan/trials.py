@@ -9,17 +9,16 @@ One request may cause 200 messages, but inside a transaction a reset anywhere ha
     db -> api: answer to COMMIT     its answer
     broker -> worker: a job         a *delivery*: it hands work to a program
 
-For each request, we reset the connection at each of these messages, and at the first and the last of the others. We
-crash a program between each two of its commits and deliveries, and answer each kind of call to a stub with 503. We
-delay a commit, so that a worker can act before it. And we *race* the request: we hold it before a write or lock that
-may rely on an earlier read, and send a second request meanwhile.
+For each request, we reset the connection at each of these messages, and at the first other call on each link. We
+crash a program between each two of its commits and deliveries. And we *race* the request: we hold it before a write or
+lock that may rely on an earlier read, and send a second request meanwhile.
 
 The other trials are not repeated for every request:
 
 - A *long hold* keeps a message back until some event, such as its caller's timeout. Each kind of call gets one
   (`holds.py`).
-- A *failover* pauses, isolates or crashes one replica of a program, so that another must take over (`failovers.py`).
-- Each link and each service gets a few faults that test recovery, such as a burst of resets or an outage.
+- A *failover* pauses or isolates one replica of a program, so that two may do the same job (`failovers.py`).
+- Each link and each service gets a few faults that test recovery, such as a half-open connection or an outage.
 
 A search may be cut short, so its first trials should be varied. The requests therefore take turns, and so do the kinds
 of trials. With the requests "buy" and "pay", and only three kinds, the order would be:
@@ -32,40 +31,34 @@ from collections.abc import Iterator, Sequence
 from itertools import islice
 from typing import NamedTuple
 
-from chaosctl.applications.experiment.trials import DelayTrial, HoldTrial, RaceTrial
 from chaosctl.applications.plan.failovers import failover_trials
 from chaosctl.applications.plan.faults import (
-    all_faults_at,
     crash,
     crash_of,
     faults_beside,
     half_open,
     hang,
     hold_until,
-    link_reset,
-    reset,
 )
 from chaosctl.applications.plan.holds import LongRace, long_holds
-from chaosctl.applications.plan.races import RACES_WITH_ITSELF, race_at, races_with, races_with_itself
+from chaosctl.applications.plan.races import race_at, races_with, races_with_itself
 from chaosctl.applications.plan.requests import MessagePlaces, RequestMessages, in_turns
 from chaosctl.applications.records.exploration import PlannedTrial
 from chaosctl.applications.records.warm_up import KnownRequest, WarmUp
-from chaosctl.services.experiment.default_plan import BURST_RESETS
 from chaosctl.services.traffic.labels import UNREAD_PUSH, UNREAD_REQUEST
 from chaosctl.support.answer_labels import asked_label
 
 
 def default_plan(warm_up: WarmUp, selected: Sequence[KnownRequest]) -> list[PlannedTrial]:
-    """Return the trials of a search without `--thorough`, for these of the warm-up's requests."""
+    """Return the trials of a search, for these of the warm-up's requests."""
     requests = _worth_trying(warm_up, selected)
     if not requests:
         return []
     by_request, unlikely_races = _trials_by_request(requests)
     failovers = list(failover_trials(warm_up, requests))
     holds = _long_hold_trials(warm_up, requests)
-    request_trials = _without_needless_delays(in_turns(by_request), holds)
-    plan = failovers + holds + request_trials
-    link_faults = list(_once_per_link(warm_up, requests, plan))
+    plan = failovers + holds + in_turns(by_request)
+    link_faults = list(_once_per_link(warm_up, requests))
     service_faults = list(_once_per_service(warm_up, requests, plan))
 
     # Within each kind, the trials keep their order, so the requests still take turns there.
@@ -73,32 +66,6 @@ def default_plan(warm_up: WarmUp, selected: Sequence[KnownRequest]) -> list[Plan
     outages = [trial for trial in trials if trial.is_long]  # Only an outage has this mark, and no long hold.
     others = [trial for trial in trials if not trial.is_long]
     return others + unlikely_races + outages
-
-
-def thorough_additions(
-    warm_up: WarmUp, selected: Sequence[KnownRequest], plan: Sequence[PlannedTrial], max_occurrences: int
-) -> list[PlannedTrial]:
-    """Return the trials that `--thorough` runs after those of `plan`."""
-    names = {trial.name for trial in plan}
-    everything = in_turns([list(_all_trials(request, max_occurrences)) for request in _worth_trying(warm_up, selected)])
-    return _kinds_in_turns([trial for trial in everything if trial.name not in names])
-
-
-def _all_trials(request: RequestMessages, max_occurrences: int) -> Iterator[PlannedTrial]:
-    """Yield the trials of `--thorough`: every fault and race that may have a result of its own.
-
-    A message that repeats is tried only at its first `max_occurrences`, except that every commit is tried.
-    """
-    messages = [message for message in request.messages if message.commits or message.nth <= max_occurrences]
-    committing = {message.exchange for message in messages if message.commits}
-    for message in messages:
-        yield from all_faults_at(request, message, is_in_transaction=message.exchange in committing)
-        if request.can_hold(message):
-            yield from (race_at(request, message, against) for against in RACES_WITH_ITSELF)
-    for other in request.neighbours():
-        for first, second in ((request, other), (other, request)):
-            for message in filter(first.can_hold, first.messages):
-                yield race_at(first, message, second.name)
 
 
 def _worth_trying(warm_up: WarmUp, selected: Sequence[KnownRequest]) -> list[RequestMessages]:
@@ -153,22 +120,8 @@ def _long_hold_trials(warm_up: WarmUp, requests: list[RequestMessages]) -> list[
     return trials
 
 
-def _without_needless_delays(trials: list[PlannedTrial], holds: list[PlannedTrial]) -> list[PlannedTrial]:
-    """Return the trials without the delays of messages that one of these long holds keeps back anyway.
-
-    A long hold that is a race may end up not injected, so it replaces no delay.
-    """
-    held_messages = [(each.fault.request, each.fault.when) for each in holds if isinstance(each.fault, HoldTrial)]
-    delays = [each for each in trials if isinstance(each.fault, DelayTrial)]
-    needless = [each for each in delays if (each.fault.request, each.fault.trigger) in held_messages]
-    return [trial for trial in trials if trial not in needless]
-
-
-def _once_per_link(
-    warm_up: WarmUp, requests: list[RequestMessages], plan: list[PlannedTrial]
-) -> Iterator[PlannedTrial]:
+def _once_per_link(warm_up: WarmUp, requests: list[RequestMessages]) -> Iterator[PlannedTrial]:
     """Yield the faults that test only how a program recovers from the trouble of one link."""
-    reset_links = [set(trial.fault.link) for trial in plan if trial.fault.is_reset]
     for source, dest in warm_up.links:
         if warm_up.role_of(source) == "stub":
             continue
@@ -176,24 +129,12 @@ def _once_per_link(
         on_link = []
         for request in requests:
             on_link += [(request, each) for each in request.messages if {each.source, each.dest} == link]
-        if link not in reset_links:
-            yield link_reset(requests[-1], source, dest)
-        if warm_up.role_of(dest) == "server":
-            yield from islice(_bursts(on_link, source), 1)
         yield from islice(_half_opens(on_link), 1)
         if warm_up.role_of(dest) == "stub":
             yield from islice(_hangs(on_link), 1)
 
 
 # The possible trials of one kind on a link, the best first.
-
-
-def _bursts(on_link: MessagePlaces, source: str) -> Iterator[PlannedTrial]:
-    """Yield a burst of resets at each write, or at each call if there is no write."""
-    calls = [(request, each) for request, each in on_link if each.source == source]
-    writes = [(request, each) for request, each in calls if each.writes or each.commits]
-    for request, call in writes or calls:
-        yield reset(request, call, burst=BURST_RESETS)
 
 
 def _half_opens(on_link: MessagePlaces) -> Iterator[PlannedTrial]:
@@ -216,8 +157,9 @@ def _hangs(on_link: MessagePlaces) -> Iterator[PlannedTrial]:
 def _once_per_service(
     warm_up: WarmUp, requests: list[RequestMessages], plan: list[PlannedTrial]
 ) -> Iterator[PlannedTrial]:
-    """Yield a crash of each service that has none, and an outage of each server at which a program waits for work."""
-    crashed = {trial.fault.failed_service for trial in plan}
+    """Yield a crash of each service that has none, and an outage of each broker at which a program waits for work."""
+    crashed = {trial.fault.failed_service for trial in plan if trial.fault.is_crash}
+    databases = {message.callee for message in warm_up.all_messages() if message.is_sql}
     waited_at = {dest for _, dest in warm_up.polls} | {each.source for one in requests for each in one.deliveries}
     # A server that hands work on may lose it, so a request with such work comes first.
     async_first = sorted(requests, key=lambda request: not request.known.is_async)
@@ -227,13 +169,13 @@ def _once_per_service(
             crashes_at_messages = filter(None, (crash_of(request, name) for request in async_first))
             crash_before_request = crash(requests[-1], name, None)
             yield next(crashes_at_messages, crash_before_request)
-        if service.role == "server" and name in waited_at:
+        if service.role == "server" and name in waited_at - databases:
             yield crash(async_first[0], name, None, is_outage=True)
 
 
 class _Kind(NamedTuple):
     fault: str
-    """The kind of the fault that is injected, which a delay shares with a hold, and a crash with some failovers."""
+    """The kind of the fault that is injected, which a race shares with a hold."""
     is_reset: bool
     is_race: bool
     has_other_request: bool
@@ -254,10 +196,9 @@ def _kinds_in_turns(trials: list[PlannedTrial]) -> list[PlannedTrial]:
     by_name = {trial.name: trial for trial in trials}
     by_kind: defaultdict[_Kind, list[PlannedTrial]] = defaultdict(list)
     for trial in by_name.values():
-        # A failover may have a `race` too, but does not count as one here. It thus stays behind the plain failovers,
-        # whose findings are easier to read.
-        is_race = isinstance(trial.fault, RaceTrial)
-        has_other_request = is_race and trial.fault.race == "together"
-        by_kind[_Kind(trial.fault.injected().kind, trial.fault.is_reset, is_race, has_other_request)].append(trial)
+        fault = trial.fault
+        by_kind[_Kind(fault.injected().kind, fault.is_reset, fault.race is not None, fault.race == "together")].append(
+            trial
+        )
     kinds = sorted(by_kind, key=_Kind.place_in_turn)
     return in_turns(by_kind[kind] for kind in kinds)

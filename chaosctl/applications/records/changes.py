@@ -55,8 +55,6 @@ class Change(Record, kw_only=True):
     verb: Literal["new", "changed", "gone"] = "new"
     cells: dict[str, tuple[Cell, Cell]] = {}
     """The old and the new value of each column or JSON path that differs."""
-    traits: dict[str, str] = {}
-    """Facts about the change that its cells leave out, such as the row's primary key (`oracle/rules/traits.py`)."""
 
     # How the row got there, if the servers were read several times during the request.
     passed: dict[str, list[Cell]] = {}
@@ -83,10 +81,6 @@ class Change(Record, kw_only=True):
     """Whether the Redis key expires so soon that a trial may outlast it."""
     idempotency_key: int = 0
     """For a call to a stub: a digest of its idempotency key, or 0 if it has none."""
-
-    @property
-    def has_only_traits(self) -> bool:
-        return self.verb == "changed" and not self.cells
 
     def delta_at(self, path: str) -> float:
         """Return by how much a number has risen, from 0 if it is new. Other cells give 0."""

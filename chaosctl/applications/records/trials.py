@@ -8,7 +8,7 @@ while a second request runs. A *reference run* sends the same requests without a
 
 import msgspec
 
-from chaosctl.applications.experiment.trials import FailoverTrial, Failure, Race, ResetTrial, TrialTable, Until
+from chaosctl.applications.experiment.trials import FailoverTrial, Race, ResetTrial, TrialTable, Until
 from chaosctl.applications.records.changes import Change
 from chaosctl.applications.records.record import FrozenRecord
 
@@ -56,18 +56,6 @@ class ReferenceRun(FrozenRecord, frozen=True, kw_only=True):
     """Whether the programs were restarted before this run, because a reference run had differed after a fault."""
 
 
-class Absence(FrozenRecord, frozen=True, kw_only=True):
-    """One replica was paused, isolated or down."""
-
-    node: str
-    length_s: float = 0.0
-    """How long the replica was absent. It is 0 for a standby that acted as the leader after a single reset."""
-    failover_s: float | None = None
-    """How long it took until another replica acted in its place, or None if no replica did."""
-    lease_s: float = 0.0
-    """If no replica took over: how long the lease had left at the failure, or 0 if the data does not show that."""
-
-
 class HoldResult(FrozenRecord, frozen=True, kw_only=True):
     """What happened while a race, a hold or a failover kept a message back.
 
@@ -99,7 +87,6 @@ class Injection(FrozenRecord, frozen=True, kw_only=True):
     is_serialized: bool = False
     """Whether a race did not happen because the second request only waited inside the program."""
     hold: HoldResult = HoldResult()
-    absence: Absence | None = None
     second_messages: list[int] = []
     """The IDs of the messages of the second request of a race."""
 
@@ -212,8 +199,6 @@ class Trial(FrozenRecord, frozen=True, kw_only=True):
     name: str
     fault: TrialTable
     """Its entry in `[[trials]]`, without `name` and `count`."""
-    is_follow_up: bool = False
-    """Whether this is the second record of a failover, which tests one more request after the replica is back."""
 
     injection: Injection = Injection()
     first_attempt: FirstAttempt = FirstAttempt()
@@ -304,24 +289,10 @@ class Trial(FrozenRecord, frozen=True, kw_only=True):
         return isinstance(self.fault, FailoverTrial)
 
     @property
-    def active_failure(self) -> Failure | None:
-        """How this trial makes the active replica fail, or None if it does not.
-
-        If a failover hits a standby, or is a follow-up, it only holds the message of the active replica.
-        """
-        if isinstance(self.fault, FailoverTrial) and not (self.is_follow_up or self.fault.standby):
-            return self.fault.by
-        return None
-
-    @property
-    def hits_active_replica(self) -> bool:
-        return self.active_failure is not None
-
-    @property
     def has_stalled_leader(self) -> bool:
-        return self.active_failure == "pause"
+        return isinstance(self.fault, FailoverTrial) and self.fault.by == "pause"
 
     @property
     def may_break_something(self) -> bool:
-        """Whether the fault may have broken something. A message that was only held or delayed justifies no retry."""
+        """Whether the fault may have broken something. A message that was only held justifies no retry."""
         return self.fault.may_break_something

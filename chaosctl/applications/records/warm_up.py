@@ -53,7 +53,7 @@ class UsualMessage(Record, kw_only=True):
     locks: bool = False
     """Whether it explicitly asks for a lock, as SELECT FOR UPDATE does."""
     is_refusable: bool = False
-    """Whether a fault can answer it with a status."""
+    """Whether it is a request over HTTP or a mail, which its receiver can answer with a status."""
 
     @property
     def asks_to_commit(self) -> bool:

@@ -4,7 +4,7 @@ Nobody writes that answer down. chaosctl infers it from *reference runs*, which 
 difficulty is that no two runs write the same data, because IDs, times and counters differ.
 
     cells.py              flattens a row into values without IDs
-    rows.py               turns two versions of a row into a `Change`, with differences.py and row_traits.py
+    rows.py               turns two versions of a row into a `Change`, with differences.py
     redaction.py          replaces its texts by digests, so that no secret is recorded
     projections.py        the ways to compare one value, such as "by how much it has moved"; times.py for times
     process_names.py      finds the words that change with every restart, such as a process ID

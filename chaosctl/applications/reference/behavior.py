@@ -215,11 +215,6 @@ class RequestScope:
                 kept.append(change)
         return kept
 
-    def own_with_traits(self, changes: Sequence[Change]) -> list[Change]:
-        """Return the `own` changes, and also the rows in which only a trait (`row_traits.py`) has changed."""
-        rows = self._reference.without_ignored(each for each in changes if each.has_only_traits and not each.is_foreign)
-        return self.own(changes) + [row for row in rows if not self.why_left_out(row)]
-
     def of_others(self, changes: Iterable[Change]) -> list[Change]:
         """Return the changes to rows of earlier requests, except for noise and keys that expire or are evicted."""
         rows = [row for row in self._without_noise(changes) if self._belongs_to_others(row)]
@@ -249,7 +244,7 @@ class RequestScope:
 
     def _without_noise(self, changes: Iterable[Change]) -> list[Change]:
         kept = self._reference.without_ignored(changes)
-        return [change for change in kept if not (change.has_only_traits or self.why_left_out(change))]
+        return [change for change in kept if not self.why_left_out(change)]
 
     def _happens_when_idle(self, change: Change) -> bool:
         """Return whether the application makes changes like this one even without any request."""

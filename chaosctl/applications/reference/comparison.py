@@ -142,11 +142,8 @@ class DataComparison:
         self._times_with_fixed_step = _GroupedRuns(all_series).times_with_fixed_step()
         self._runs = _GroupedRuns([[self.without_clock(run) for run in series] for series in all_series])
 
-        self.varying_counts: dict[Kind, list[int]] = {}
-        """For each kind of change whose number of rows varies: that number in each reference run."""
-        for kind in self._runs.kinds():
-            if not self._runs.agree(kind, len):
-                self.varying_counts[kind] = [len(rows) for rows in self.rows_by_run(kind)]
+        self.varying_counts = {kind for kind in self._runs.kinds() if not self._runs.agree(kind, len)}
+        """The kinds of changes whose number of rows varies."""
         self.projections = {(kind, path): self._best_projection(kind, path) for kind, path in self._runs.columns()}
         """How to compare each kind and path. None means "not at all", for a path that only some runs change."""
         self._cached_project = lru_cache(MAX_CACHED_ROWS)(self._project)

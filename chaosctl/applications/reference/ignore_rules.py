@@ -7,7 +7,6 @@ from msgspec.structs import replace
 
 from chaosctl.applications.records.changes import Change
 from chaosctl.applications.reference.differences import ENTRIES
-from chaosctl.applications.reference.row_traits import Trait
 from chaosctl.services.experiment.application_model import covers
 
 
@@ -34,19 +33,10 @@ class IgnoreRules:
             if self.is_ignored(change.table):
                 continue
             cells = {path: pair for path, pair in change.cells.items() if not self.is_ignored(f"{change.table}.{path}")}
-            traits = {name: text for name, text in change.traits.items() if not self._ignores_trait(change.table, name)}
-            is_emptied_update = change.verb == "changed" and change.cells and not cells
+            is_emptied_update = change.verb == "changed" and not cells
             if not is_emptied_update:
-                kept.append(replace(change, cells=cells, traits=traits))
+                kept.append(replace(change, cells=cells))
         return kept
-
-    def _ignores_trait(self, table: str, name: str) -> bool:
-        """Return whether a trait, such as "order in doc", is about a column of which any part is ignored."""
-        for prefix in Trait:
-            if name.startswith(prefix):
-                column = f"{table}.{name.removeprefix(prefix)}"
-                return self._ignores_part_of(column.replace("[]", ""))
-        return False
 
     def _ignores_part_of(self, column: str) -> bool:
         """Return whether a column such as "orders.doc" is ignored, or a path within it, such as "orders.doc.tags"."""

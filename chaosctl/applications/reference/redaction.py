@@ -72,8 +72,7 @@ class Redactor:
         passed = {}
         for path, values in change.passed.items():
             passed[path] = [self._redact_cell(change.table, path, value) for value in values]
-        traits = {name: text if text == TIME else self.digest(text) for name, text in change.traits.items()}
-        return replace(change, cells=cells, traits=traits, passed=passed)
+        return replace(change, cells=cells, passed=passed)
 
     def _redact_cell(self, table: str, path: str, cell: Cell) -> Cell:
         if not isinstance(cell, str):

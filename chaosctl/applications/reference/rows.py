@@ -1,7 +1,7 @@
 """How does a row, before and after a request, become a `Change`?
 
-A change has the cells that differ (`differences.py`), and further facts about the row (`row_traits.py`). The IDs in the
-row tell whose it is: a row that has only IDs of earlier requests is *foreign*.
+A change has the cells that differ (`differences.py`). The IDs in the row tell whose it is: a row that
+has only IDs of earlier requests is *foreign*.
 """
 
 from collections.abc import Sequence
@@ -9,10 +9,9 @@ from hashlib import blake2b
 from itertools import product
 from typing import Literal
 
-from chaosctl.applications.records.changes import Change, Pair, Store
+from chaosctl.applications.records.changes import Change, Store
 from chaosctl.applications.reference.cells import Flattener, Row
 from chaosctl.applications.reference.differences import changed_cells
-from chaosctl.applications.reference.row_traits import new_traits, old_traits
 
 MAX_PAIRS = 40_000
 """With more combinations of old and new rows than this, `paired` pairs none of them."""
@@ -24,17 +23,10 @@ def change_of(flattener: Flattener, store: Store, table: str, old: Row | None, n
     `old` is None for a new row, and `new` is None for a row that is gone.
     """
     verb = _verb_for(old, new)
-    cells: dict[str, Pair] = {}
-    traits: dict[str, str] = {}
-    if new is not None:
-        before = old or {}
-        cells = changed_cells(flattener, before, new)
-        traits = dict(new_traits(flattener, before, new))
-    if verb == "changed" and not (cells or traits):
+    cells = {} if new is None else changed_cells(flattener, old or {}, new)
+    if verb == "changed" and not cells:
         return None
-    # The old values tell which row of a table was hit. A Redis key does not need them, because its name tells.
-    if old and store == "table":
-        traits |= old_traits(flattener, old, cells)
+
     ids = set(flattener.ids_in((old, new)))
     has_own_id = not ids.isdisjoint(flattener.own_ids)
     is_foreign = bool(ids) and not has_own_id
@@ -43,7 +35,6 @@ def change_of(flattener: Flattener, store: Store, table: str, old: Row | None, n
         table=table,
         verb=verb,
         cells=cells,
-        traits=traits,
         is_foreign=is_foreign,
         is_settled=is_foreign and ids.isdisjoint(flattener.unsettled_ids),
         has_own_id=has_own_id,

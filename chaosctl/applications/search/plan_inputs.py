@@ -45,7 +45,7 @@ class PlanInputs(msgspec.Struct, kw_only=True):
 
 
 def setting_digests(experiment: ApplicationExperiment, options: ExploreOptions) -> dict[str, str]:
-    chosen = {"--only": sorted(options.only), "--thorough": options.is_thorough}
+    chosen = {"--only": sorted(options.only)}
     return dict(_digests(as_written(experiment) | chosen))
 
 

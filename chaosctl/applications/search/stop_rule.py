@@ -1,6 +1,6 @@
 """Decides when a search stops, although trials of its plan are left.
 
-It stops at the limits that the user has set. A *default search*, which has no `--time`, no `--thorough` and no accepted
+It stops at the limits that the user has set. A *default search*, which has no `--time` and no accepted
 findings, also stops once it has found enough. A symptom with a `doubt`, which might be no bug, does not count for that.
 """
 
@@ -43,7 +43,7 @@ class StopRule:
         self._bookkeeper = bookkeeper
         # A search that ends early cannot pass. If the file accepts some findings, the search must be able to pass in
         # spite of them, so it never ends early.
-        self._may_end_early = options.seconds is None and not options.is_thorough and not expect.accept
+        self._may_end_early = options.seconds is None and not expect.accept
         self.earlier_result_count = len(pool.results(Duty.PLAN))
         """How many results `--resume` has read back. They do not count against `--limit`."""
         self._first_trial_s: float | None = None

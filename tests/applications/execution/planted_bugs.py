@@ -98,16 +98,6 @@ def close(db, key):
 # Faults.
 
 
-PARTIES = {}
-
-
-def wire(db, payer, payee):
-    parties = PARTIES.setdefault(payer, [payee, payer]) if BUG else [payee, payer]
-    parties.reverse()  # A retry reverses the same list again.
-    for key, amount in zip(parties, (-1, 1), strict=True):
-        db.execute("UPDATE things SET amount = amount + %s WHERE id = %s", [amount, key])
-
-
 def announce(db, key):
     if not db.execute("SELECT 1 FROM records WHERE thing = %s", [key]).rowcount:
         record(db, key)

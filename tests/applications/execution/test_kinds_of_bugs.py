@@ -7,7 +7,6 @@ from typing import NamedTuple
 
 import pytest
 
-from chaosctl import api
 from chaosctl.support.errors import ExitCode
 from tests.applications.execution.runs import explore, require, run_chaosctl
 from tests.services.requests.experiments import with_program
@@ -123,17 +122,3 @@ def test_a_scenario_that_expects_to_come_first_is_not_blamed_when_its_double_cli
     write_application(Kind("", "POST number/ID | grep 2", ""), bug=False)
     result = explore("bugs.toml", "--workers=1", "--only=number")
     assert result["verdict"] == "pass", result["why"]
-
-
-@pytest.mark.processes
-@pytest.mark.conformance
-@pytest.mark.parametrize("bug", [True, False])
-def test_reversed_transfer_between_equal_rows_with_random_keys_does_not_pass(bug):
-    require("postgresql")
-    write_application(Kind("", "POST create/1$$; POST create/2$$; POST wire/1$$/2$$", ""), bug=bug)
-    when = '{ from = "api", to = "db", message = "UPDATE things" }'
-    fault = f'[[trials]]\nrequest = "POST /wire/*/*"\nkind = "reset"\nwhen = {when}'
-    Path("wire.toml").write_text(f'name = "wire"\napplication = "bugs.toml"\n{fault}')
-    result = api.run("wire.toml")
-    assert result.verdict == ("unknown" if bug else "pass"), result
-    assert ("the request's path" in result.why) == bug, result

@@ -18,7 +18,6 @@ EXAMPLE = Path(__file__).parents[3] / "examples" / "xa"
 
 BEFORE_DECISION = "crash of api", "checking", "INSERT decisions"
 BETWEEN_COMMITS = "crash of api", "savings", "XA COMMIT"
-SLOW_PREPARE = "hold until recovery", "savings", "XA PREPARE (UPDATE accounts)"
 
 FAULTS = {
     "crash of api": 'kind = "crash"\ntarget = "api"\nrestart_after = "10ms"',
@@ -61,12 +60,5 @@ def test_a_branch_in_doubt_is_a_finding_and_blocks_no_later_trial(tmp_path):
     assert later is None
 
 
-def test_a_recovery_that_does_not_log_its_abort_splits_a_slow_transfer(tmp_path):
-    change = 'decide(checking, xid, "rollback")', 'decision(checking, xid) or "rollback"'
-    (symptom,) = run_trials(tmp_path, "presumed-abort", SLOW_PREPARE, change=change)
-    assert any(each.name.endswith("accounts.balance") for each in symptom.differences)
-    assert not symptom.doubt
-
-
 def test_presumed_abort_passes(tmp_path):
-    assert run_trials(tmp_path, "presumed-abort", BEFORE_DECISION, BETWEEN_COMMITS, SLOW_PREPARE) == [None] * 3
+    assert run_trials(tmp_path, "presumed-abort", BEFORE_DECISION, BETWEEN_COMMITS) == [None] * 2

@@ -47,7 +47,6 @@ ERROR = Answer(status="500", is_error=True)
 
 RESET = {"kind": "reset", "when": {"from": "db", "to": "api", "message": "answer to COMMIT"}}
 AT_COMMIT = {"from": "api", "to": "db", "message": "COMMIT"}
-DELAY = {"kind": "delay", "when": AT_COMMIT, "amount": "1s"}
 HOLD = {"kind": "hold", "when": AT_COMMIT, "until": "timeout"}
 RACE = {"kind": "race", "when": AT_COMMIT, "against": ITSELF}
 CRASH = {"kind": "crash", "target": "api", "restart_after": "10ms"}

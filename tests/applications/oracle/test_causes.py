@@ -11,7 +11,6 @@ from tests.applications.oracle.recordings import (
     AT_COMMIT,
     CANCEL,
     CRASH,
-    FAILOVER,
     PAY,
     RACE,
     RESET,
@@ -42,7 +41,6 @@ CAUSES = {
     "POST /pay, doubled: a": suspect("doubled", "a", fault=crash("db")),
     "POST /pay, harms others: a": suspect("harms others", "a", fault=CRASH),
     "stuck after reset between api and db": suspect("stuck"),
-    "stuck after resets between worker and db": suspect("stuck", fault=RESET | {"when": FAILOVER["when"], "burst": 3}),
     "POST /pay, hangs: bank": suspect("hangs", "bank"),
     "POST /pay, scenario fails after a fault between api and db": suspect("scenario fails"),
     "POST /pay, scenario fails after a race": suspect("scenario fails", "", [PAY], RACE),
@@ -56,11 +54,6 @@ def test_suspect_has_a_key_that_accepts_it_and_no_other(name):
         [name],
         [name, "POST /pay, doubled: a"],  # Less damage of the same kind.
     )
-
-
-def test_reset_of_a_whole_link_has_the_cause_of_a_reset_on_that_link():
-    link_reset = {"kind": "link-reset", "from": "api", "to": "db", "duration": "1s"}
-    assert suspect("stuck", fault=link_reset).cause == suspect("stuck").cause
 
 
 def test_server_that_forgets_is_explained():
@@ -135,11 +128,6 @@ GROUPS = {
 @pytest.mark.parametrize(("suspects", "groups"), GROUPS.values(), ids=GROUPS)
 def test_suspects_are_grouped_and_the_worst_come_first(suspects, groups):
     assert [(str(cause), len(group)) for cause, group in group_by_cause(suspects).items()] == list(groups.items())
-
-
-def test_failover_alone_is_shown_before_one_with_a_race():
-    alone, raced = suspect("doubled", "a", fault=FAILOVER), suspect("race", "a", fault=FAILOVER | {"against": "itself"})
-    assert list(group_by_cause([raced, alone]).values()) == [[alone, raced]]
 
 
 def test_worst_suspect_leads_its_group():

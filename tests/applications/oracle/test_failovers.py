@@ -3,12 +3,10 @@
 from dataclasses import replace
 
 import msgspec
-import pytest
 
 from chaosctl.applications.oracle.verdict.causes import suspect_of
-from chaosctl.applications.oracle.wording.failovers import failover_remarks, untested_failovers
-from chaosctl.applications.records.trials import Absence
 from chaosctl.applications.records.warm_up import KnownService
+from tests.applications.oracle.judging import explore
 from tests.applications.oracle.recordings import (
     FAILOVER,
     OWN_ID,
@@ -31,9 +29,8 @@ def with_leader(changes):
 BILLING = with_leader([INVOICE])
 
 
-def failover(changes, by="pause", failover_s=3.0, run=BILLING, **fields):
-    absence = Absence(node="worker-1", length_s=30, failover_s=failover_s)
-    return run.fault(changes, fault=FAILOVER | {"by": by}, absence=absence, **fields)
+def failover(changes, by="pause", run=BILLING, **fields):
+    return run.fault(changes, fault=FAILOVER | {"by": by}, **fields)
 
 
 def test_a_lease_may_change_its_holder_and_other_data_may_not():
@@ -42,29 +39,15 @@ def test_a_lease_may_change_its_holder_and_other_data_may_not():
     assert failover([INVOICE, new("leases", owner=OWN_ID)]).verdict() != "pass"
 
 
-def test_a_stale_leader_and_two_lasting_leaders_are_two_findings():
-    stale, lasting = (failover([INVOICE, INVOICE], is_follow_up=each).judgement() for each in (False, True))
-    assert "paused for 30.0 s" in stale.symptom.details[0]
-    assert "fencing token" in suspect_of(stale.trial, stale.symptom, BILLING.warm_up).remedy
-    assert "active at once" in lasting.symptom.details[-1]
-    assert len({suspect_of(each.trial, each.symptom, BILLING.warm_up).key for each in (stale, lasting)}) == 2
+def test_a_stale_leader_and_a_second_leader_are_two_findings():
+    judgements = [failover([INVOICE, INVOICE], by).judgement() for by in ("pause", "isolation")]
+    assert len({suspect_of(each.trial, each.symptom, BILLING.warm_up).key for each in judgements}) == 2
 
 
-def test_a_crash_excuses_a_second_mail_only_for_the_request_that_it_hit():
-    mails = [mail()]
-    assert failover(mails * 2, "crash", run=with_leader(mails)).verdict() == "remark"
-    assert failover(mails * 2, "crash", run=with_leader(mails), is_follow_up=True).verdict().startswith("doubled")
-
-
-@pytest.mark.parametrize(
-    ("failover_s", "text"), [(3.0, "became active 3.0 s after"), (None, "for 30 s. A lease in leases did not expire")]
-)
-def test_a_failover_or_its_lack_is_only_a_remark(failover_s, text):
-    run = failover([INVOICE], failover_s=failover_s)
-    assert run.verdict() == "pass"
-    assert text in next(failover_remarks(run.trials, run.warm_up))
+def test_a_failover_loses_no_response_and_so_excuses_no_second_mail():
+    assert failover([mail()] * 2, run=with_leader([mail()])).verdict() == "doubled: smtp"
 
 
 def test_a_leader_that_never_failed_is_named():
-    assert "A failover of worker" in next(untested_failovers([], BILLING.warm_up))
-    assert not list(untested_failovers(failover([INVOICE]).trials, BILLING.warm_up))
+    assert any("failover of worker" in note for note in explore(BILLING.fault([INVOICE])).not_tested)
+    assert not any("failover" in note for note in explore(failover([INVOICE])).not_tested)

@@ -175,44 +175,6 @@ def test_two_bugs_in_one_table_are_two_findings(run):
     assert first.cause != second.cause
 
 
-# Before the retry.
-
-CLOSED, TOKEN = changed("accounts", closed=(False, True)), gone("tokens", name="a")
-WITH_WORKER = writing("accounts", "jobs", is_async=True)
-
-
-def closing(before_retry, fault=RESET, request=None, **warm_up):
-    run = app([CLOSED, TOKEN], request=request, **warm_up)
-    for _ in range(2):
-        run = run.fault([CLOSED, TOKEN], ERROR, OK, fault=fault, first_attempt=FirstAttempt(changes=before_retry))
-    return run
-
-
-RETRIES = {
-    "half": (closing([CLOSED]), 1),
-    "nothing": (closing([]), 0),
-    "all": (closing([CLOSED, TOKEN]), 0),
-    "not read": (closing(None), 0),
-    "only a log of the error": (closing([new("errors", text="x")]), 0),
-    "an outbox has the rest": (closing([CLOSED, new("outbox", job="x")], polled=["outbox"]), 0),
-    "recovery polls the state": (closing([changed("accounts", closed=(False, "soon"))], polled=["accounts"]), 0),
-    "no poll could tell that row from a finished one": (closing([CLOSED], polled=["accounts", "tokens"]), 1),
-    "a worker has the job": (closing([CLOSED], request=WITH_WORKER), 0),
-    "the job was never sent": (
-        closing([CLOSED], RESET | {"when": {"from": "api", "to": "db", "message": "INSERT jobs"}}, WITH_WORKER),
-        1,
-    ),
-}
-
-
-@pytest.mark.parametrize(("run", "count"), RETRIES.values(), ids=RETRIES)
-def test_what_only_the_retry_repairs_is_one_remark(run, count):
-    result = explore(run)
-    assert not result.findings
-    assert len(result.remarks) == count
-    assert all("changed accounts, but did not finish its work in tokens" in remark for remark in result.remarks)
-
-
 def test_rows_without_a_primary_key_are_paired_unless_they_are_of_different_requests():
     ann, ben, others = ({"name": name, "balance": 10} for name in ("ann", "ben", EARLIER_ID))
     poorer, richer, ours = ann | {"balance": 5}, ben | {"balance": 15}, others | {"name": OWN_ID}

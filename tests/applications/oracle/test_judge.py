@@ -16,9 +16,9 @@ from tests.applications.oracle.recordings import (
     CANCEL,
     CONFLICT,
     CRASH,
-    DELAY,
     EARLIER_ID,
     ERROR,
+    FAILOVER,
     HOLD,
     LATE_ID,
     NOW_S,
@@ -92,12 +92,11 @@ VALUES = {
         SHOP.fault([PAYMENT, changed("orders", state=("open", "paid"), total=(5, 9))]),
         "doubled: orders",
     ),
-    "a varying number of rows": (UNSTEADY.fault([PAYMENT, *[new("metrics", value=1)] * 9]), "varies more?: metrics"),
     "a table beside that one": (UNSTEADY.fault([PAYMENT, PAYMENT]), "doubled: payments"),
     "rows in another order": (SHOP.fault([PAID, PAYMENT]), "pass"),
     "the right values in the wrong rows": (
         app([new("lines", sku="a", n=1), new("lines", sku="b", n=2)]).fault(
-            [new("lines", sku="a", n=2), new("lines", sku="b", n=1)], fault=DELAY
+            [new("lines", sku="a", n=2), new("lines", sku="b", n=1)]
         ),
         "lost: lines",
     ),
@@ -238,7 +237,6 @@ FAULTS = {
         "lost: orders",
     ),
     "the usual 401 with nothing": (LOGIN.fault([], UNAUTHORIZED), "lost: users"),
-    "an unusual 401 with all": (SHOP.fault([PAYMENT, PAID], UNAUTHORIZED), "denies work?: answers"),
     "an unusual 202 with nothing": (
         app([PAID], request={"status": "200"}).fault([], Answer(status="202")),
         "claims work?: answers",
@@ -252,7 +250,6 @@ FAULTS = {
     "doubled work does not heal": (SHOP.fault([PAYMENT, PAYMENT, PAID], pending="1 in jobs"), "doubled: payments"),
     "changes that could not be read": (SHOP.fault([], read_error="db is down"), "lost?: orders, payments"),
     "a fault that did not happen": (SHOP.fault([], not_injected_reason="no such message"), "pass"),
-    "a burst sends many requests": (SHOP.fault([PAYMENT] * 5, fault=RESET | {"burst": 5}), "pass"),
 }
 
 # Races.
@@ -331,13 +328,9 @@ RACES = {
     ),
     "both failed logins count": (LOGIN.race([changed("users", failures=(0, 2))], *[UNAUTHORIZED] * 2), "pass"),
     "one failed login counts": (LOGIN.race([changed("users", failures=(0, 1))], *[UNAUTHORIZED] * 2), "race: users"),
-    "one is refused, and both are done": (REPEATABLE.race([PAYMENT] * 2, OK, CONFLICT), "denies work?: answers"),
     "a valid request is refused": (REPEATABLE.race([PAYMENT], UNAUTHORIZED, OK), "refused: answers"),
     "both are refused for good": (GUARDED.race([], UNAUTHORIZED, UNAUTHORIZED), "refused: answers"),
     "the loser gets another refusal": (GUARDED.race([PAYMENT, PAID], UNAUTHORIZED, OK), "pass"),
-    "accepted, and done": (REPEATABLE.race([PAYMENT] * 2, Answer(status="202"), OK), "pass"),
-    "accepted, and not done": (REPEATABLE.race([PAYMENT], Answer(status="202"), OK), "other answer?: answers"),
-    "an answer that no serial order gives": (REPEATABLE.race([PAYMENT], ERRORS, OK), "other answer?: answers"),
     "a server error": (REPEATABLE.race([PAYMENT], OK, ERROR), "remark"),
     "a server error with a part": (GUARDED.race([PAYMENT, PAYMENT, PAID], OK, ERROR), "race: payments"),
     "a deadlock reaches the client": (REPEATABLE.race([PAYMENT], OK, ERROR, has_deadlock=True), "deadlock"),
@@ -511,7 +504,6 @@ OUTSIDE = {
         "doubled: bank",
     ),
     "a second mail after a fault": (MAILER.fault([PAID, WELCOME, WELCOME]), "remark"),
-    "a second mail after a hold": (MAILER.fault([PAID, WELCOME, WELCOME], fault=DELAY), "doubled: smtp"),
     "a second mail after a hang": (
         MAILER.fault([PAID, WELCOME, WELCOME], fault=HOLD),
         "remark",
@@ -552,7 +544,6 @@ EXCUSES = {
     "a job counts its first retry": (app([job(tries=0)], **JOBS).fault([job(tries=1)]), "doubled: jobs"),
     "a job begins to count": (app([job(tries=None)], **JOBS).fault([job(tries=1)]), "doubled: jobs"),
     "a job has a 0 where none is usual": (app([job(tries=None)], **JOBS).fault([job(tries=0)]), "lost: jobs"),
-    "a job counts without a fault": (QUEUE.fault([job(tries=2), PAYMENT], fault=DELAY), "doubled: jobs"),
     "a job counts less": (QUEUE.fault([job(tries=0), PAYMENT]), "lost: jobs"),
     "a job has failed": (QUEUE.fault([job(tries=2, state="dead"), PAYMENT]), "lost: jobs"),
     "a retry doubles an amount": (QUEUE.fault([job(tries=2, price=10), PAYMENT]), "doubled: jobs"),
@@ -642,7 +633,6 @@ OTHER_SYMPTOMS = {
     "a stub is given up": (SHOP.fault([], ERROR, fault=HANG), "pass"),
     "a stub is awaited for ever": (SHOP.fault([], ERROR, fault=HANG, hung_s=30), "hangs: bank"),
     "no recovery": (SHOP.fault([PAID], outage=outage(is_proven=True)), "stuck"),
-    "no recovery after a burst": (SHOP.fault([], fault=RESET | {"burst": 5}, outage=outage(is_proven=True)), "stuck"),
     "perhaps no recovery": (SHOP.fault([PAYMENT, PAID], outage=outage(is_proven=False)), "stuck?"),
     "a doubt hides no proof": (SHOP.fault([PAID], outage=outage(is_proven=False)), "lost: payments"),
     "stuck before the fault": (
@@ -835,8 +825,8 @@ def test_odd_record_neither_raises_nor_passes(run):
 
 def test_a_bug_that_shows_by_chance_in_a_reference_run_of_two_requests_blinds_no_other_trial():
     noisy = app([mail(to="a")]).twice(lambda number: [mail(to="a")] * (3 if number == 0 else 2))
-    assert noisy.fault([mail(to="a")] * 2, fault=DELAY).verdict() == "doubled: smtp"
-    assert noisy.fault([mail(to="a")] * 3, ERROR, OK, fault=DELAY).verdict() == "doubled: smtp"
+    assert noisy.fault([mail(to="a")] * 2, fault=FAILOVER).verdict() == "doubled: smtp"
+    assert noisy.fault([mail(to="a")] * 3, ERROR, OK, fault=FAILOVER).verdict() == "doubled: smtp"
 
 
 def test_a_random_key_without_a_digit_is_compared_like_those_of_the_reference_runs():
@@ -853,11 +843,3 @@ def test_one_of_two_users_must_not_get_the_effects_of_both(charged, verdict):
 
     run = operation(charges).twice(lambda number: charges(10 + number, 20 + number), race="two-users")
     assert run.race(charges(*charged), race="two-users").verdict() == verdict
-
-
-@pytest.mark.parametrize(("count", "may_be_late"), [(1, True), (9, False)])
-def test_only_too_few_of_a_varying_number_of_rows_may_be_late(count, may_be_late):
-    row = new("metrics", value=1)
-    run = app(lambda n: [PAYMENT, *[row] * (2 + n)]).fault([PAYMENT, *[row] * count], pending="1 in jobs")
-    _reference, [judgement] = judge_trials(run.recording(), (), ["*"])
-    assert judgement.symptom.may_be_late == may_be_late

@@ -55,7 +55,6 @@ CAUSES = {
     "cron-twice-bug": {
         "POST /reminders, race: mail": 2,
         "POST /reminders, stale leader: mail": 2,
-        "POST /reminders, doubled: mail": 3,
     },
     "last-admin-bug": {
         "POST /teams/*/members/ann/step-down and POST /teams/*/members/ben/step-down, race: org_member": 1

@@ -12,19 +12,14 @@ from chaosctl.applications.records.trials import Answer, ReferenceRun
 from chaosctl.applications.reports.findings_text import lines_to_copy, sections
 from tests.applications.oracle.judging import explore
 from tests.applications.oracle.recordings import (
-    AT_COMMIT,
     CONFLICT,
-    CRASH,
     EARLIER_ID,
     ERROR,
     HOLD,
     OK,
     PAY,
-    RESET,
     app,
     changed,
-    gone,
-    message,
     new,
     with_effects,
 )
@@ -101,7 +96,6 @@ KINDS_OF_TRIAL = {
     "hold": lambda rows: AUDITED.fault(rows, fault=HOLD),
     "plain race": lambda rows: AUDITED.race(rows, OK, CONFLICT),
     "later request": lambda rows: AUDITED.fault(USUAL_ROWS, later_run=later(rows)),
-    "burst": lambda rows: AUDITED.fault([], ERROR, fault=RESET | {"burst": 25}, later_run=later(rows)),
 }
 
 
@@ -220,26 +214,6 @@ def test_an_assertion_fails_whatever_is_said_of_the_rows_unless_work_is_pending(
     assert verdict(failing(pending="1 in jobs")) == "unknown"
 
 
-@pytest.mark.parametrize(
-    ("target", "when", "rows", "expected"),
-    [
-        ("db", RESET["when"], [], "fail"),
-        ("db", AT_COMMIT, [], "unknown"),
-        ("broker", RESET["when"], [], "unknown"),
-        ("db", AT_COMMIT, [audit(), gone("audit", key=EARLIER_ID)], "fail"),
-        ("api", AT_COMMIT, [audit(), gone("audit", key=EARLIER_ID)], "unknown"),
-    ],
-)
-def test_rows_fail_undeclared_only_if_their_database_has_lost_them_after_the_commit(target, when, rows, expected):
-    messages = [
-        message(label="INSERT audit", writes=["audit"]),
-        message(label="COMMIT", commits=True),
-        message("db", "api", "answer to COMMIT", commits=True, is_answer=True),
-    ]
-    shop = app([audit()], request={"messages": messages}).declaring()
-    assert verdict(shop.fault(rows, fault=CRASH | {"target": target, "when": when})) == expected
-
-
 @pytest.mark.parametrize(("status", "jobs"), [("booked", []), ("started", ["trips"])])
 def test_a_job_that_is_done_is_not_waited_for_whatever_else_differs(status, jobs):
     shop = staged(app([booked(), ROOM], request={"is_async": True}, polled=["trips"]))
@@ -318,12 +292,6 @@ def test_a_single_run_asks_the_same_question_as_a_search(rows):
     assert f"matters = {json.dumps(question.matters)}" in str(result.evidence)
 
 
-def test_a_double_click_may_get_202_only_if_its_work_is_done():
-    rows, accepted = [booked(), ROOM], Answer(status="202")
-    assert SHOP.twice(rows, OK, OK).race(rows, OK, accepted).verdict() == "pass"
-    assert SHOP.twice(rows * 2, OK, OK).race(rows, OK, accepted).verdict() == "other answer?: answers"
-
-
 def test_an_accepted_refund_in_place_of_the_goods_hides_none_beside_them():
     refund = new("refunds", amount=5)
     (item,) = explore(AUDITED.fault([refund], ERROR)).findings
@@ -343,21 +311,10 @@ def test_a_repeat_that_adds_no_row_but_updates_again_neither_passes_nor_fails():
     assert (verdict(twin, accept=accept), verdict(bug, accept=accept)) == ("pass", "unknown")
 
 
-def packed(*steps):
-    return [changed("users", balance=(100, 70), steps=([], list(steps)))]
-
-
-def transfer(*kinds):
-    return [changed("users", kind=kind, balance=(50, left)) for kind, left in zip(kinds, (45, 55), strict=True)]
-
-
 PAID_AGAIN = [audit(), user(paid=60)]
 OF_ANOTHER = changed("users", owner=EARLIER_ID, calls=(1, 0))
 WEAK_DIFFERENCES = {
     "repeats a part": (app([audit(), user()]).twice(PAID_AGAIN).fault(PAID_AGAIN, ERROR, OK), "users.balance"),
-    "varies more": (app(lambda run: [ROOM, *[audit()] * (1 + run % 2)]).fault([ROOM, *[audit()] * 9]), "audit"),
-    "another order": (app(packed("pick", "pack")).fault(packed("pack", "pick")), "users.steps"),
-    "another row": (app(transfer("giro", "savings")).fault(transfer("savings", "giro")), "users.kind"),
     "touches others": (app([audit()], polled=["users"]).fault([audit(), OF_ANOTHER]), "users.calls"),
 }
 
@@ -372,11 +329,6 @@ def test_a_weak_difference_is_settled_by_its_name_and_not_by_a_star(run, name, d
     assert verdicts_after(run, item) == ["fail", "pass"]
     assert verdict(run, matters=[name.partition(".")[0]]) == "fail"
     assert verdict(run, accept=dict.fromkeys(item.keys, "Intended.")) == "pass"
-
-
-def test_an_order_in_one_column_is_not_blamed_on_another_that_matters():
-    run, _name = WEAK_DIFFERENCES["another order"]
-    assert verdict(run, matters=["users.balance"]) == "unknown"
 
 
 def test_a_refund_in_data_that_matters_does_not_fail():

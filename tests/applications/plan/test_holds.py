@@ -1,6 +1,6 @@
 """Which messages the default plan holds until something happens."""
 
-from chaosctl.applications.records.warm_up import KnownLock, UsualMessage
+from chaosctl.applications.records.warm_up import KnownLock
 from tests.applications.plan.warm_ups import ORDER, SELL, ask, charge, places, plan_of, request, transaction
 
 
@@ -11,11 +11,10 @@ def call(label):
 TCC = ORDER + call("POST /try") + call("POST /confirm")
 
 
-def test_each_kind_of_call_is_held_once_and_early_in_place_of_its_delay():
+def test_each_kind_of_call_is_held_once_and_early():
     plan = plan_of(request(TCC, is_async=True), request(TCC, name="other"))
     assert places(plan, "hold until compensation") == places(plan[:6], "hold until compensation") == ["POST /try"]
     assert places(plan, "hold until timeout") == ["POST /confirm"]
-    assert places(plan, "delay") == ["COMMIT"]
 
 
 def test_transaction_between_two_calls_to_a_broker_is_held_before_its_first_write_and_at_its_commit():
@@ -24,29 +23,6 @@ def test_transaction_between_two_calls_to_a_broker_is_held_before_its_first_writ
     assert places(plan_of(request(half, ORDER), links=[("wallet", "api")]), "hold until timer") == held
     assert places(plan_of(request(half, ORDER)), "hold until timer") == []
     assert places(plan_of(request(charge(), ORDER, charge("POST /capture"))), "hold until timer") == []
-
-
-def test_transaction_is_held_for_a_sweeper_only_after_a_commit_to_a_polled_table():
-    pay = request(ORDER, charge(), transaction("UPDATE orders", "INSERT outbox", name="COMMIT (UPDATE orders)"))
-    assert places(plan_of(pay, polled=["orders"]), "hold until timer") == ["UPDATE orders"]
-    assert places(plan_of(pay, polled=["outbox"]), "hold until timer") == []
-
-
-def test_a_poller_is_not_held_for_its_own_poll():
-    fetched = UsualMessage(source="db", dest="api", label="answer to SELECT orders", is_answer=True, is_delivery=True)
-    pay = request(ORDER, [fetched], transaction("UPDATE orders"), is_async=True)
-    assert places(plan_of(pay, polled=["orders"]), "hold until timer") == []
-
-
-def test_a_single_worker_is_held_between_its_claim_and_its_work():
-    fetched = UsualMessage(source="db", dest="worker", label="job", is_answer=True, is_delivery=True, exchange=-1)
-    claim = ask("COMMIT (UPDATE jobs)", "worker", exchange=-1, commits=True)
-    work = ask("UPDATE totals", "worker", exchange=-2, commits=True, writes=["totals"])
-    job = request(ORDER, [fetched], claim, work, is_async=True)
-    held = ["answer to COMMIT (UPDATE jobs)", "UPDATE totals"]
-    assert places(plan_of(job, polled=["jobs"]), "hold until timer") == held
-    assert places(plan_of(request(ORDER, [fetched], claim), polled=["jobs"]), "hold until timer") == []
-    assert places(plan_of(job, polled=["jobs"], workers=2), "hold until timer") == []
 
 
 def test_a_gateway_gets_one_hold_for_all_that_it_passes_on_and_a_stub_none():

@@ -7,7 +7,7 @@ from chaosctl.applications.experiment.trials import (
     FailoverTrial,
     MessageTrigger,
 )
-from chaosctl.applications.plan.trials import default_plan, thorough_additions
+from chaosctl.applications.plan.trials import default_plan
 from chaosctl.applications.records.warm_up import KnownService, UsualMessage
 from tests.applications.plan.warm_ups import (
     ORDER,
@@ -35,8 +35,8 @@ def background(*parts):
 # Faults.
 
 
-def test_transaction_is_reset_at_its_commit_at_that_answer_and_at_its_first_and_last_statement():
-    assert places(plan_of(request(ORDER)), "reset") == ["answer to COMMIT", "COMMIT", "SELECT stock", "INSERT orders"]
+def test_transaction_is_reset_at_its_commit_at_that_answer_and_at_its_first_statement():
+    assert places(plan_of(request(ORDER)), "reset") == ["answer to COMMIT", "COMMIT", "SELECT stock"]
 
 
 def test_answer_to_the_main_work_is_lost_first():
@@ -77,17 +77,11 @@ def test_server_that_forgets_is_crashed_after_the_client_was_told_that_all_is_we
     assert places(default_plan(warm_up, warm_up.requests), "crash of queue") == ["job"]
 
 
-def test_each_kind_of_call_gets_one_503_and_each_stub_one_hang():
+def test_each_stub_gets_one_hang():
     calls = charge("GET /rates", commits=False), charge(), charge(nth=2), charge("turn", is_refusable=False)
     plan = plan_of(request(*calls), request(ORDER, charge("POST /refunds"), name="refund"))
-    assert sorted(places(plan, "503")) == ["GET /rates", "POST /charges", "POST /refunds"]
     assert places(plan, "hang") == ["answer to GET /rates"]
     assert sum(trial.fault.held_until == "timeout" for trial in plan) == 1
-
-
-def test_commit_is_delayed_only_if_a_worker_could_overtake_it():
-    assert places(plan_of(request(PUBLISH, ORDER)), "delay") == []
-    assert places(plan_of(request(PUBLISH, ORDER, is_async=True)), "delay") == ["publish", "COMMIT"]
 
 
 def failovers(known, program, **fields):
@@ -103,27 +97,16 @@ def test_active_replica_is_paused_before_each_step_and_never_with_the_locks_of_a
 
 
 @pytest.mark.parametrize(
-    ("fields", "roles"),
-    [({"replicas": 1}, []), ({}, [False]), ({"has_standby": True}, [False, True]), ({"leases": ["a"]}, [False, True])],
+    ("fields", "failures"),
+    [
+        ({"replicas": 1}, []),
+        ({}, ["pause"]),
+        ({"has_standby": True}, ["isolation", "pause"]),
+        ({"leases": ["a"]}, ["isolation", "pause"]),
+    ],
 )
-def test_each_role_of_a_replica_is_paused_cut_off_and_crashed(fields, roles):
-    faults = [trial.fault for trial in failovers(background(ACK), "worker", **fields) if not trial.fault.race]
-    expected = [(is_standby, by) for is_standby in roles for by in ("crash", "isolation", "pause")]
-    assert sorted((fault.standby, fault.by) for fault in faults) == expected
-
-
-BEGIN = ask("BEGIN", "worker", exchange=-1)
-STALLS = {
-    "its BEGIN": (BEGIN, "BEGIN"),
-    "polls have a BEGIN too": ([], "answer to SELECT jobs"),
-    "it reads inside": (BEGIN + sql("SELECT sums", "worker", exchange=-1), "UPDATE sums"),
-}
-
-
-@pytest.mark.parametrize(("start", "label"), STALLS.values(), ids=STALLS)
-def test_leader_is_overtaken_after_its_last_read_and_at_best_outside_a_transaction(start, label):
-    known = background(sql("SELECT jobs", "worker"), start, sql("UPDATE sums", "worker", exchange=-1))
-    assert places(failovers(known, "worker", leases=["a"]), "race (twice), pause of the active worker") == [label]
+def test_an_active_replica_is_paused_and_a_standby_is_isolated(fields, failures):
+    assert sorted(trial.fault.by for trial in failovers(background(ACK), "worker", **fields)) == failures
 
 
 def test_replicas_of_an_api_fail_over_only_in_their_work_after_the_answer():
@@ -135,20 +118,14 @@ def test_replicas_of_an_api_fail_over_only_in_their_work_after_the_answer():
 
 def test_recovery_of_a_link_is_tested_once_and_not_per_request():
     plan = plan_of(background(ACK), request(ORDER, PUBLISH, JOB, ACK, name="other", is_async=True))
-    bursts = [trial.fault.link for trial in plan if trial.fault.is_burst]
-    assert sorted(bursts) == [
-        ("api", "db"),
-        ("api", "queue"),
-        ("worker", "queue"),
-    ]
     assert places(plan, "half-open") == ["job"]
     assert [trial.name for trial in plan if trial.is_long] == [plan[-1].name] == ["outage of queue [pay]"]
 
 
-def test_link_and_service_that_no_request_uses_still_get_a_fault():
-    names = {trial.name for trial in plan_of(request(ORDER), links=[("worker", "db")], polls=[("worker", "db")])}
-    assert {"reset of worker -> db [pay]", "crash of worker [pay]", "outage of db [pay]"} <= names
-    assert "reset of api -> db [pay]" not in names
+def test_service_that_no_request_uses_still_crashes_and_a_polled_database_has_no_outage():
+    plan = plan_of(request(sql("INSERT orders")), links=[("worker", "db")], polls=[("worker", "db")])
+    assert "crash of worker [pay]" in {trial.name for trial in plan}
+    assert not any(trial.is_long for trial in plan)
 
 
 @pytest.mark.parametrize(
@@ -273,7 +250,7 @@ def test_table_on_another_server_is_shared_only_if_it_may_be_a_replica(label, is
 def test_search_that_is_cut_short_has_tried_each_request_and_each_kind():
     first = plan_of(request(ORDER, charge()), request(SELL, name="other"))[:8]
     assert {trial.fault.request for trial in first} == {"pay", "other"}
-    assert {trial.fault.kind for trial in first} == {"reset", "race", "hold", "crash", "status"}
+    assert {trial.fault.kind for trial in first} == {"reset", "race", "hold", "crash"}
 
 
 def test_long_transaction_needs_no_more_trials_than_a_short_one():
@@ -292,17 +269,6 @@ def test_pass_needs_a_trial_of_each_commit_and_of_each_race_with_itself():
         "pay, twice",
         "pay, two-users",
     }
-
-
-def test_thorough_adds_every_other_message_and_repeats_nothing():
-    warm_up = warm_up_of(request(*(sql("SELECT a", nth=nth) for nth in (1, 2, 3)), ORDER))
-    plan = default_plan(warm_up, warm_up.requests)
-    plan += thorough_additions(warm_up, warm_up.requests, plan, max_occurrences=2)
-    assert len({trial.name for trial in plan}) == len(plan)
-    assert {"UPDATE stock", "answer to BEGIN", "SELECT a #2"} <= set(places(plan, "reset"))
-    assert "SELECT a #3" not in places(plan, "reset")
-    assert "UPDATE stock" not in places(plan, "crash of api")  # The same as at the COMMIT.
-    assert places(plan, "half-open") == places(plan, "outage of db") == ["answer to COMMIT"]
 
 
 def test_no_request_gives_no_plan():

@@ -5,7 +5,7 @@ import pytest
 from chaosctl.applications.reference.cells import DAY_S, Flattener
 from chaosctl.applications.reference.redaction import Redactor
 from chaosctl.applications.reference.rows import change_of
-from tests.applications.oracle.recordings import EARLIER_ID, NOW_S, OWN_ID, app, changed, gone
+from tests.applications.oracle.recordings import EARLIER_ID, NOW_S, OWN_ID, app, changed
 
 START = "2031-05-01 10:00"
 
@@ -53,28 +53,6 @@ def test_what_all_requests_share_may_grow_to_any_length_but_only_by_the_usual_st
 
     assert verdict(usual, usual(300)) == "pass"
     assert verdict(usual, (item * 300, item * 302)) != "pass"
-
-
-ODD_TRAITS = {  # The usual changes, and the trial's.
-    "a reversed transfer": [
-        [changed("t", kind=kind, balance=(50, 50 + step)) for kind, step in zip(kinds, (-5, 5), strict=True)]
-        for kinds in (["giro", "savings"], ["savings", "giro"])
-    ],
-    "the wrong row is deleted": [[gone("t", owner=OWN_ID, size=size)] for size in (1, 2)],
-    "a seat that was taken": [[changed("t", owner=(old, OWN_ID))] for old in (None, EARLIER_ID)],
-    "another order": [[changed("t", a=([], steps))] for steps in (["pick", "pack"], ["pack", "pick"])],
-    "a new order that is lost": [[changed("t", a=(["x", "y"], ["y", "x"]))], []],
-    "a date in a text": [[changed("t", a=(None, f"by 2031-0{month}-01 10:00"))] for month in (5, 6)],
-    "a number that looks like a time": [[changed("t", a=(0, NOW_S + step))] for step in (9001, 9002)],
-}
-
-
-@pytest.mark.parametrize(("usual", "found"), ODD_TRAITS.values(), ids=ODD_TRAITS)
-def test_odd_trait_is_a_question_unless_it_varies_without_a_fault(usual, found):
-    assert app(usual).fault(usual).verdict() == "pass"
-    assert app(usual).fault(found).verdict() == "other trait?: t"
-    assert app(lambda number: [usual, found][number % 2]).fault(found).verdict() == "pass"
-    assert app(usual).ignoring("t.*").fault(found).verdict() == "pass"
 
 
 @pytest.mark.parametrize(("later_s", "expected"), [(DAY_S * 0.7, "pass"), (60, "lost: t")])

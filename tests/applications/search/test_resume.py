@@ -89,7 +89,6 @@ def test_the_printed_command_goes_on_after_torn_lines_unless_something_has_chang
         assert process.returncode == ExitCode.BAD_INPUT, process.stderr
         return process.stderr
 
-    assert "--thorough differs" in refusal("--thorough")
     assert "settle differs" in refusal("--set=settle=1s")
     Path("planted_till.py").write_text("")
     assert "planted_till.py differs" in refusal()

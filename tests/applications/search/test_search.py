@@ -142,7 +142,6 @@ class FakeMachine:
 @pytest.fixture(autouse=True)
 def _fake_plan(monkeypatch):
     monkeypatch.setattr(selection, "default_plan", lambda *_: list(PLAN))
-    monkeypatch.setattr(selection, "thorough_additions", lambda *_: [])
     monkeypatch.setattr(bookkeeping, "open_suspects", lambda judgement, *_: suspects_in(judgement.trial.name))
     monkeypatch.setattr(pool, "TURN_S", 0)
 

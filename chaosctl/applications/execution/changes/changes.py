@@ -23,7 +23,7 @@ from chaosctl.applications.execution.changes.sql_changes import SqlServer
 from chaosctl.applications.execution.changes.stages import Stages
 from chaosctl.applications.execution.changes.stub_calls import StubCalls
 from chaosctl.applications.execution.client import TrialClient
-from chaosctl.applications.records.changes import Change, Moment
+from chaosctl.applications.records.changes import Change
 from chaosctl.applications.reference.cells import Flattener
 from chaosctl.applications.reference.rows import change_of, new_effect
 from chaosctl.faults.network.labelled import LabelledMessage
@@ -79,7 +79,6 @@ class ChangeWatcher:
         self._start_s = time.time()
         self.stages.clear()
         self._stub_calls.clear()
-        self._client.sent.clear()
         self._effects_before = self._application.effects
         self._own_ids = own_ids
 
@@ -128,15 +127,6 @@ class ChangeWatcher:
         for server in self._servers.values():
             times_s |= server.new_times_s(flattener)
         return times_s
-
-    def latest_time_s(self, names: Collection[str]) -> float:
-        """Return the latest time in these tables, or expiry of these keys, as of the last reading. 0 without any."""
-        flattener = self.flattener()
-        times_s = [0.0]
-        for server in self._servers.values():
-            for row in server.rows_among(names, flattener):
-                times_s += [cell.at_s for cell in flattener.cells(row).values() if isinstance(cell, Moment)]
-        return max(times_s)
 
     async def _read_servers(self) -> None:
         self.error = ""
@@ -205,7 +195,7 @@ def _servers_of(application: Application, client: TrialClient) -> dict[str, SqlS
     servers: dict[str, SqlServer | RedisServer] = {}
     for service in readable:
         if service in with_sql:
-            servers[service] = SqlServer(service, client, is_one_of_several=len(with_sql) > 1)
+            servers[service] = SqlServer(service, is_one_of_several=len(with_sql) > 1)
         else:
             servers[service] = RedisServer(service, client)
     return servers

@@ -7,7 +7,7 @@ seconds since 1970, or 0 if the key never expires. In a `Change`, a name such as
 import re
 import time
 from collections import Counter
-from collections.abc import Collection, Iterator
+from collections.abc import Iterator
 from datetime import UTC, datetime
 from itertools import islice
 
@@ -17,7 +17,6 @@ from chaosctl.applications.execution.client import TrialClient
 from chaosctl.applications.records.changes import Change
 from chaosctl.applications.reference.cells import Flattener, Row
 from chaosctl.applications.reference.rows import change_of
-from chaosctl.applications.reference.table_names import is_among
 from chaosctl.applications.reference.times import LONG_STEP_S
 from chaosctl.services.traffic.labels import mask_name
 
@@ -57,9 +56,6 @@ class RedisServer:
     def count_rows(self, flattener: Flattener) -> Counter[str]:
         """Return the number of keys with each name. Keys that expire do not count."""
         return Counter(self._key_name(row, flattener) for _table, row in self.rows.with_tables() if not row["expires"])
-
-    def rows_among(self, names: Collection[str], flattener: Flattener) -> list[Row]:
-        return [row for _table, row in self.rows.with_tables() if is_among(self._key_name(row, flattener), names)]
 
     def new_times_s(self, flattener: Flattener) -> dict[tuple[str, str], float]:
         """Return the times in new keys, including their expiry, by name and path."""

@@ -1,28 +1,23 @@
 """Turns the changed rows of an SQL server into `Change`s, which can be compared between two runs of a request.
 
 Raw rows cannot, because each run has other IDs and times. So a `Flattener` turns a row into *cells*, in which a
-request's ID is "<id>", for example. This module adds what needs the layout of a table: which row has changed, and to
-which row a foreign key points.
+request's ID is "<id>", for example. This module adds what needs the layout of a table: the row to which a foreign
+key points.
 """
 
-from collections import Counter, defaultdict
-from collections.abc import Collection, Iterator
+from collections import Counter
+from collections.abc import Iterator
 from copy import copy
-from dataclasses import replace
 from itertools import groupby, islice
-from urllib.parse import parse_qsl, unquote
 
 import msgspec
 
 from chaosctl.applications.execution.changes.server_rows import MAX_CHANGES, ChangedRow, ServerRows
 from chaosctl.applications.execution.changes.stages import RowName
-from chaosctl.applications.execution.changes.stub_calls import parsed_body
-from chaosctl.applications.execution.client import TrialClient
 from chaosctl.applications.records.changes import NEW_ROW, Cell, Change
 from chaosctl.applications.reference.cells import Flattener, Row
-from chaosctl.applications.reference.row_traits import Trait
 from chaosctl.applications.reference.rows import change_of, paired
-from chaosctl.applications.reference.table_names import bare_name, is_among
+from chaosctl.applications.reference.table_names import bare_name
 from chaosctl.services.servers.tables import TableRows
 
 
@@ -32,10 +27,9 @@ class SqlServer:
     If it `is_one_of_several` SQL servers, a table is named with its service, as in "db/orders".
     """
 
-    def __init__(self, service: str, client: TrialClient, *, is_one_of_several: bool) -> None:
+    def __init__(self, service: str, *, is_one_of_several: bool) -> None:
         self.rows = ServerRows()
         self._service = service
-        self._client = client
         self._prefix = f"{service}/" if is_one_of_several else ""
         self._flattened: dict[object, Change | None] = {}
 
@@ -47,13 +41,10 @@ class SqlServer:
         """Yield each row with its change, unless nothing differs except for times such as `updated_at`."""
         rows = list(_with_updates(rows, self.rows.layouts, flattener))
         new_row_ids = {(table, str(row_id)) for table, row_id in self.new_row_ids(rows, flattener)}
-        fields = self._fields_of_requests(flattener) if rows else {}
         for row in rows:
             if change := self._flatten(flattener, self._prefix + row.table, row.old, row.new):
-                layout = self.rows.layouts[row.table]
-                change.traits = _which_row(layout, row.old, row.new, fields) | change.traits
                 if row.new:
-                    _mark_foreign_keys(change, layout, row.new, new_row_ids)
+                    _mark_foreign_keys(change, self.rows.layouts[row.table], row.new, new_row_ids)
                 yield row, change
 
     def new_row_ids(self, rows: list[ChangedRow], _flattener: Flattener) -> Iterator[tuple[str, object]]:
@@ -71,9 +62,6 @@ class SqlServer:
 
     def count_rows(self, _flattener: Flattener) -> Counter[str]:
         return Counter({self._prefix + table: count for table, count in self.rows.count_by_table().items()})
-
-    def rows_among(self, names: Collection[str], _flattener: Flattener) -> list[Row]:
-        return [row for table, row in self.rows.with_tables() if is_among(table, names)]
 
     def new_times_s(self, flattener: Flattener) -> dict[tuple[str, str], float]:
         times_s: dict[tuple[str, str], float] = {}
@@ -94,21 +82,6 @@ class SqlServer:
             return None
         # The caller edits the change, so it gets a copy of each field.
         return Change(**{name: copy(value) for name, value in msgspec.structs.asdict(change).items()})
-
-    def _fields_of_requests(self, flattener: Flattener) -> dict[str, set[str]]:
-        """Return for each value in the requests under test the fields that have it.
-
-        For `POST /orders/17?note=17`, the value "17" has the fields "path (part 2)" and "query.note".
-        """
-        fields = defaultdict(set)
-        for http in filter(None, (request.http for request in self._client.sent)):
-            path, _, query = http.target.partition("?")
-            parts: dict[str, object] = {f"path (part {n})": unquote(part) for n, part in enumerate(path.split("/"))}
-            parts |= {"query": dict(parse_qsl(query)), "body": parsed_body(http.body)}
-            # Without `all_ids`, an ID does not become "<id>", so it still equals the ID in a row.
-            for name, cell in replace(flattener, all_ids=()).cells(parts).items():
-                fields[_as_text(cell)].add(name)
-        return fields
 
 
 def _with_updates(rows: list[ChangedRow], layouts: dict[str, TableRows], flattener: Flattener) -> Iterator[ChangedRow]:
@@ -131,29 +104,6 @@ def _mark_foreign_keys(change: Change, layout: TableRows, row: Row, new_row_ids:
             is_new = (bare_name(target), str(row[column])) in new_row_ids
             change.cells[column] = before, NEW_ROW if is_new else after
             change.cells.pop(f"{column}.step", None)  # That cell says by how much a number inside a text has risen.
-
-
-def _which_row(layout: TableRows, old: Row | None, new: Row | None, fields: dict[str, set[str]]) -> dict[str, str]:
-    """Return the *traits* that say which row of its table has changed, because the changed cells do not show that.
-
-    One trait is the primary key of a row that existed before. The other traits name each field of the request whose
-    value is in the row. Their name says everything, so their value is "".
-    """
-    row = old or new or {}
-    traits = {}
-    for column, value in row.items():
-        # Two sequences may count side by side, so the key of a new row equals a field of the request only by chance.
-        is_new_key = not old and column in layout.key
-        if value and not is_new_key:
-            for name in fields.get(_as_text(value), ()):
-                traits[Trait.NAMED + name] = ""
-    if old and layout.key:
-        traits[Trait.KEY.value] = str([old[column] for column in layout.key])
-    return traits
-
-
-def _as_text(value: object) -> str:
-    return str(value).removesuffix(".0")  # A number in a cell is a float, but 17.0 must match the 17 in a row.
 
 
 def _as_reference(cell: Cell) -> Cell:

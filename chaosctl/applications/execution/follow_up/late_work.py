@@ -22,7 +22,6 @@ from msgspec.structs import replace
 from chaosctl.applications.execution.futile_waits import FutileWaits
 from chaosctl.applications.execution.harness import AFTERMATH_NS, Harness
 from chaosctl.applications.execution.injection.attempts import Attempts
-from chaosctl.applications.experiment.trials import FailoverTrial
 from chaosctl.applications.oracle.next_step import Wait, reason_to_wait
 from chaosctl.applications.records.trials import Observation, Outage, Trial, Waiting
 from chaosctl.recording.event_types.runner import UnavailableOperation
@@ -73,7 +72,7 @@ class LateWork:
     async def run(self, recovery: Recovery) -> tuple[Observation, Waiting]:
         """Return the last reading, and how the wait has ended. `recovery` restarts programs that seem stuck."""
         trial = self.trial
-        if trial.not_injected_reason or trial.fault.is_burst or trial.hold.hung_s:  # No late work could matter.
+        if trial.not_injected_reason or trial.hold.hung_s:  # No late work could matter.
             await self.harness.client.wait_for_quiet(self.attempts.steps[0].quiet_ns)
             return await self.attempts.read(), Waiting()
 
@@ -147,7 +146,7 @@ class LateWork:
         A row may name the replica that wrote it. If the same replica led in all reference runs, a row with another name
         would look unfinished however long we wait.
         """
-        if not self.lacks_run_with_new_leader or self.trial.race or self.trial.is_follow_up:
+        if not self.lacks_run_with_new_leader or self.trial.race:
             return False
         missing_work = self.harness.client.missing_since(self.attempts.since_ns, self.attempts.steps[0].work)
         return advice.may_depend_on_leader and not missing_work
@@ -192,17 +191,13 @@ class LateWork:
             yield from (f"chaosctl cannot see what is pending in {name}" for name in self._unreadable_services())
 
     def _leases_of_dead_leader(self) -> list[str]:
-        """Return the leases of a leader that has crashed, if no other replica has taken over.
+        """Return the leases of a program with a standby, if the trial has crashed one of its replicas.
 
         Work may rest until these leases expire, because even the restarted leader has to wait for them.
         """
-        absence = self.trial.injection.absence
         fault = self.trial.fault
-        has_leader_crashed = isinstance(fault, FailoverTrial) and fault.is_crash and not fault.standby
-        if not (has_leader_crashed and absence) or absence.failover_s is not None:
-            return []
-        program = self.harness.reference.warm_up.services[fault.failed_service]
-        return program.leases if program.has_standby else []
+        program = self.harness.reference.warm_up.services.get(fault.failed_service)
+        return program.leases if fault.is_crash and program and program.has_standby else []
 
     def _unreadable_services(self) -> list[str]:
         """Return the services to which the requests commit, and whose pending work chaosctl cannot read."""

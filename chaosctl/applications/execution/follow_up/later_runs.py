@@ -83,9 +83,6 @@ class LaterRuns:
         if not isinstance(advice, SampleAgain) or not advice.differs_in:
             may_have_harmed = trial.may_break_something and not self._has_shown_health(trial)
             return each_step_once if may_have_harmed else []
-        # Traits, such as which row a change has hit, are learned only from runs of single requests.
-        if advice.differs_in == "traits":
-            return [_RunsToAdd(SerialOrder(steps[:1]), min_total=SERIES_LENGTH)]
         if trial.is_cut_short:  # An earlier trial has waited in vain for the same thing.
             return each_step_once
         return self._runs_to_rule_out_chance(trial, steps, advice)
@@ -110,7 +107,7 @@ class LaterRuns:
         """Return whether the fault was a restart or a failover of a program, or a retry has done the work after it."""
         reference = self.harness.reference
         is_restart = reference.warm_up.role_of(trial.fault.failed_service) in ("api", "worker")
-        is_retried = len(trial.answers) > 1 and not trial.fault.is_burst
+        is_retried = len(trial.answers) > 1
         return is_restart or (is_retried and not reference.has_failed(trial.requests[0], trial.answers[-1]))
 
     async def _add_usual_runs(self, order: SerialOrder, min_total: int) -> bool:

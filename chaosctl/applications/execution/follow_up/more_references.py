@@ -22,12 +22,11 @@ from chaosctl.applications.execution.harness import Harness
 from chaosctl.applications.execution.scenario.playback import ScenarioStep
 from chaosctl.applications.execution.warm_up.replicas import Replicas
 from chaosctl.applications.execution.warm_up.slow_timers import SlowTimers
-from chaosctl.applications.experiment.trials import CrashTrial, TrialTable
+from chaosctl.applications.experiment.trials import CrashTrial
 from chaosctl.applications.oracle.next_step import NothingWrong, SampleAgain, next_step
 from chaosctl.applications.records.events import RestartObserved, WarmedUp
 from chaosctl.applications.records.trials import ReferenceRun, Trial
 from chaosctl.applications.records.warm_up import ProcessName
-from chaosctl.experiment.values import Range
 from chaosctl.faults.schedule import Schedule
 
 
@@ -107,7 +106,7 @@ class MoreReferences:
         later_run = await self._later_runs.repeat_requests(trial, steps, advice)
 
         fault = trial.fault
-        if self._is_first_crash(fault):
+        if isinstance(fault, CrashTrial) and self._is_first_crash(fault):
             advice = next_step(replace(trial, later_run=later_run), reference)
             if _has_other_data(advice):
                 await self._observe_restart(fault)
@@ -120,23 +119,20 @@ class MoreReferences:
             await self.timers.test_ticks(ticks)
             self.harness.application.journal.event(WarmedUp, warm_up=self.harness.reference.warm_up)
 
-    def _is_first_crash(self, fault: TrialTable) -> bool:
-        """Return whether a fault crashes a program whose restart has not been observed yet."""
+    def _is_first_crash(self, fault: CrashTrial) -> bool:
+        """Return whether a crash hits a program whose restart has not been observed yet."""
         reference = self.harness.reference
         target = fault.failed_service
         is_program = reference.warm_up.role_of(target) in ("api", "worker")
-        return fault.is_crash and is_program and target not in reference.restarts
+        return is_program and target not in reference.restarts
 
-    async def _observe_restart(self, crash: TrialTable) -> None:
+    async def _observe_restart(self, crash: CrashTrial) -> None:
         """Learn what a program writes whenever it starts."""
         harness, client = self.harness, self.harness.client
         program = crash.failed_service
         await client.wait_for_quiet()
         await harness.watcher.begin(set())
-        length = crash.restart_after if isinstance(crash, CrashTrial) else Range(0, 0)
-        idle = await self.replicas.fault_to_inject(
-            CrashTrial(request=crash.request, target=program, restart_after=length)
-        )
+        idle = await self.replicas.fault_to_inject(crash.model_copy(update={"when": None}))
         self.schedule.add(idle.model_copy(update={"name": f"crash of {program}, idle"}))
         await client.clock.wait_while(self.schedule.is_busy)
         await client.wait_for_restarts()
@@ -147,4 +143,4 @@ class MoreReferences:
 
 
 def _has_other_data(advice: SampleAgain | NothingWrong) -> bool:
-    return isinstance(advice, SampleAgain) and advice.differs_in in ("rows", "traits")
+    return isinstance(advice, SampleAgain) and advice.differs_in == "rows"

@@ -24,10 +24,7 @@ from chaosctl.services.requests.waiting import Unfinished, wait_for_work
 
 def needs_probes(trial: Trial, reference: ReferenceBehavior, *, looks_wrong: bool) -> bool:
     """Return whether a trial may have left a program stuck, and has not shown the opposite."""
-    # After a failover, the driver sends one more request anyway, and that follow-up serves as a probe.
-    if trial.is_failover and not trial.race:
-        return looks_wrong
-    if not trial.may_break_something:  # A message was only held or delayed.
+    if not trial.may_break_something:  # A message was only held.
         return any(answer.is_error for answer in trial.answers)
     hits_worker = any(reference.warm_up.role_of(name) == "worker" for name in _services_hit(trial))
     # A retry shows only that the APIs work. A worker, or another user of a crashed server, may still be stuck.
@@ -70,7 +67,6 @@ class Probes:
         timeout_ns = 2 * self._client.wait_limit_ns if is_hasty else recovery.work_timeout_ns
         unserved = await recovery.find_outage(self._unserved_after, timeout_ns)
         if not unserved:
-            await self._let_burst_drain()
             return ProbeResult(None, self._observed_run)
         # `find_outage` has given up and restarted the programs, so we probe them once more.
         did_restart_help = not await self._unserved_after(recovery.work_timeout_ns)
@@ -115,25 +111,6 @@ class Probes:
         await wait_for_work(self._clock, look)
         await self._client.wait_for_quiet(self._harness.work_pause_ns)
         await backlog.reset()
-
-    async def _let_burst_drain(self) -> None:
-        """Wait for the jobs that the many requests of a burst have left, as long as such jobs keep ending.
-
-        A passed probe does not show that they are done, because the probe mistakes their work for its own.
-        """
-        if not (self._trial and self._trial.fault.is_burst):
-            return
-        work = []
-        for step in self._harness.steps():
-            if step.name in self._trial.requests:
-                work += step.background_work
-        job_count = self._trial.fault.injected().extra_requests() if work else 0
-        for _ in range(job_count):
-            since_ns = self._clock.now_ns()
-            await self._client.wait_for_messages(since_ns, work)
-            if self._client.missing_since(since_ns, work):
-                break
-        await self.let_backlog_drain()
 
     async def _send_round(self, step_timeout_ns: int) -> list[UnavailableOperation]:
         """Probe each scenario, and return how they fail."""
@@ -191,7 +168,7 @@ def _ends_cleanly(trial: Trial, reference: ReferenceBehavior) -> bool:
     """Return whether a trial leaves neither unfinished work nor many dead connections, which could outlast a probe."""
     if trial.race or trial.is_failover or trial.not_injected_reason or _crashes_server(trial, reference):
         return False
-    return not (trial.fault.is_burst or trial.hold.hung_s or trial.waiting.pending)
+    return not (trial.hold.hung_s or trial.waiting.pending)
 
 
 def _has_retry_worked(trial: Trial, reference: ReferenceBehavior, *, looks_wrong: bool) -> bool:

@@ -53,11 +53,6 @@ class RecoveryCheck:
     def note_restart(self) -> None:
         self._last_fault = None
 
-    @property
-    def has_restarted_since_fault(self) -> bool:
-        """After a trial whose fault has happened: whether a restart was noted since."""
-        return self._last_fault is None
-
     def take_probe_run(self) -> ObservedRun | None:
         """Return, only once, the probe that repeated this trial's request, if it passed and its changes were read."""
         run = self._probe_run

@@ -81,7 +81,7 @@ class ScenarioCheck:
 
     def _has_expected_answers(self, trial: Trial, steps: Sequence[ScenarioStep]) -> bool:
         is_blocked = trial.in_doubt or trial.hold.hung_s  # The next request would only wait for the same thing.
-        if trial.not_injected_reason or trial.fault.is_burst or is_blocked or len(trial.answers) < len(steps):
+        if trial.not_injected_reason or is_blocked or len(trial.answers) < len(steps):
             return False
         if trial.is_retried:  # A repeat may succeed in another way, such as with 200 for 201.
             last = trial.answers[-1]

@@ -42,8 +42,8 @@ class SilentReplicas:
         client = self.harness.client
         fault = trial.fault
         service = client.service_of(node)
-        if trial.injection.absence and fault.is_reset:  # A failover has isolated one replica, by resets.
-            return node == trial.injection.absence.node
+        if trial.is_failover and fault.is_reset:  # One replica was isolated, by resets.
+            return service == fault.failed_service
         # If a service has failed, check its callers. Its own replicas were either restarted or not hit.
         if target := fault.failed_service:
             return (service, target) in client.links

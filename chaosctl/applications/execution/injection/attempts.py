@@ -63,7 +63,7 @@ class Attempts:
     async def retry_after_error(self, trial: Trial) -> FirstAttempt:
         """Send the request again if the fault has broken it, and return what its first attempt had left."""
         harness = self._harness
-        is_single_request = not (trial.race or trial.is_failover or trial.fault.is_burst)
+        is_single_request = not (trial.race or trial.is_failover)
         has_hung_on_stub = bool(trial.hold.hung_s)
         if not is_single_request or trial.not_injected_reason or has_hung_on_stub:
             return FirstAttempt()

@@ -7,8 +7,7 @@ We do not guess that time, but watch for its effect, for up to about `recovery_t
     compensation    the same, but the first retries are held too, so that the caller runs out of them
     lock-expiry     the lock of its sender is gone, and a second request has got through (`lock_expiry.py`)
     poll            the second request of a race has committed, and a program has polled its rows (`race.py`)
-    recovery        a program has ended a prepared branch of its two-phase commit
-    timer           a broker or a periodic job has taken its request for dead (`timers.py`)
+    timer           a service has asked what has become of its transaction (`timers.py`)
 
 The hold has then *outlasted* that timer. If the awaited event does not come, its result says why in `not_outlasted`.
 """
@@ -23,8 +22,6 @@ from chaosctl.applications.execution.harness import Harness
 from chaosctl.applications.execution.injection.armed_fault import ArmedFault
 from chaosctl.applications.records.trials import HoldResult, Trial
 from chaosctl.faults.network.labelled import LabelledMessage
-from chaosctl.services.traffic.labels import BRANCH_ENDS
-from chaosctl.support.answer_labels import AnswerKind
 from chaosctl.support.units import NS_PER_S
 
 PATIENCE_WAIT_LIMITS = 4
@@ -67,21 +64,6 @@ class Hold:
         left_ns = held.time_ns + self._timeout_ns + NS_PER_S - self._clock.now_ns()
         await self._clock.wait_while(lambda: not has_happened(), timeout_ns=left_ns)
         return has_happened()
-
-    async def outlast_recovery(self, held: LabelledMessage) -> HoldResult:
-        """Wait until the recovery has taken a slow coordinator for a dead one."""
-        client = self._client
-        ends = {f"{AnswerKind.OK} {label}" for label in BRANCH_ENDS}
-
-        def has_ended_branch() -> bool:
-            return any(each.label in ends for each in client.messages_since(held.time_ns))
-
-        if await self.wait_until(has_ended_branch, held):
-            await client.wait_for_quiet()
-            return HoldResult()
-        return HoldResult(
-            not_outlasted=f"no program resolved a prepared branch within {self._timeout_ns // NS_PER_S} s"
-        )
 
     async def outlast_wait_for_answer(self, held: LabelledMessage) -> HoldResult:
         """Wait until the receiver of a held answer has closed its connection."""
@@ -129,8 +111,4 @@ class Hold:
         await self._clock.wait_while(is_unanswered, timeout_ns=client.wait_limit_ns)
         if held_calls and not self.messages()[0].is_delivered:
             return replace(result, not_outlasted="its connection had closed, so it could not be delivered")
-        if self.trial.until == "timer" and not held_calls:
-            # We have held the answer with which a thread has claimed a job.
-            # The rows look final if another thread has done the job, so give the held thread time to repeat it.
-            await self._clock.sleep(self._harness.work_pause_ns)
         return result

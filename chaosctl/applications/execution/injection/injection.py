@@ -18,7 +18,6 @@ from chaosctl.applications.execution.injection.failover import Failover
 from chaosctl.applications.execution.injection.holds import Hold
 from chaosctl.applications.execution.injection.race import RaceRun
 from chaosctl.applications.execution.injection.timers import TimerWatch
-from chaosctl.applications.experiment.trials import DelayTrial
 from chaosctl.applications.records.trials import HoldResult, Injection, Trial
 from chaosctl.faults.fault import Fault
 from chaosctl.faults.network.labelled import LabelledMessage
@@ -46,9 +45,9 @@ class Injector:
         armed = ArmedFault(planned, self._schedule, attempts, harness)
 
         if trial.race:
-            injection = await RaceRun(self._hold_at(armed), attempts, failover, harness).run()
+            injection = await RaceRun(self._hold_at(armed), attempts, harness).run()
         elif failover:
-            injection = Injection(hold=await self._send_into_failover(self._hold_at(armed), failover))
+            injection = Injection(hold=await self._send_into_failover(self._hold_at(armed), failover, futile_waits))
         elif trial.until:
             injection = Injection(hold=await self._send_into_hold(self._hold_at(armed), futile_waits))
             await self._finish(armed)
@@ -57,8 +56,6 @@ class Injector:
             await self._send()
             await armed.wait_and_disarm()
             await self._finish(armed)
-        if failover:
-            await failover.wait_for_return()
 
         not_injected_reason = ""
         if not armed.has_struck:
@@ -70,7 +67,6 @@ class Injector:
             key=self._request.key,
             reference_run_count=len(harness.reference.runs),
             not_injected_reason=not_injected_reason,
-            absence=failover.absence if failover else None,
         )
 
     def _hold_at(self, fault: ArmedFault) -> Hold:
@@ -79,13 +75,16 @@ class Injector:
     async def _send(self, replica: int = 0, *, patience_s: float = 0) -> None:
         self._attempts.replies.append(await self._client.send(self._request, replica, patience_s=patience_s))
 
-    async def _send_into_failover(self, hold: Hold, failover: Failover) -> HoldResult:
+    async def _send_into_failover(self, hold: Hold, failover: Failover, futile_waits: FutileWaits) -> HoldResult:
+        result = HoldResult()
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._send, failover.entry_for(self._step.program))
             if held := await self._wait_for_held_message(hold):
-                await failover.during_hold(held)
+                result = await failover.during_hold(held, futile_waits)
             failover.bring_back()
-            return hold.release(HoldResult())
+            result = hold.release(result)
+        await failover.wait_for_return()
+        return result
 
     async def _send_into_hold(self, hold: Hold, futile_waits: FutileWaits) -> HoldResult:
         result = HoldResult()
@@ -103,10 +102,8 @@ class Injector:
         return hold.first_message()
 
     async def _outlast_timer(self, held: LabelledMessage, hold: Hold, futile_waits: FutileWaits) -> HoldResult:
-        """Wait for what `until` names: a recovery, a timer, or else the caller's timeout or compensation."""
+        """Wait for what `until` names: a check-back, or else the caller's timeout or compensation."""
         attempts, harness = self._attempts, self._harness
-        if self._trial.until == "recovery":
-            return await hold.outlast_recovery(held)
         if self._trial.until == "timer":
             request = harness.reference.warm_up.request(self._step.name)
             return await TimerWatch(held, request, harness, attempts.since_ns).outlast(futile_waits)
@@ -115,11 +112,5 @@ class Injector:
         return await CallerTimeout(held, hold, attempts, harness).outlast()
 
     async def _finish(self, fault: ArmedFault) -> None:
-        """Send the further requests of a burst, and wait until the fault is over."""
-        for _ in range(fault.planned.fault.extra_requests()):
-            if fault.planned.active_count:  # The burst is not over yet.
-                await self._client.send(self._request)
         await fault.wait_for_end()
         await self._client.wait_for_restarts()
-        if isinstance(self._trial.fault, DelayTrial):  # The silence during a delay does not mean that the work is over.
-            await self._clock.sleep(self._step.quiet_ns)

@@ -14,7 +14,6 @@ from msgspec.structs import replace
 
 from chaosctl.applications.execution.harness import Harness
 from chaosctl.applications.execution.injection.attempts import Attempts
-from chaosctl.applications.execution.injection.failover import Failover
 from chaosctl.applications.execution.injection.holds import Hold
 from chaosctl.applications.execution.injection.lock_expiry import LockExpiry
 from chaosctl.applications.records.trials import MAX_TRIAL_MESSAGES, HoldResult, Injection
@@ -46,10 +45,9 @@ class _DuringHold(NamedTuple):
 class RaceRun:
     """One race. The replies to its requests go to `attempts`."""
 
-    def __init__(self, hold: Hold, attempts: Attempts, failover: Failover | None, harness: Harness) -> None:
+    def __init__(self, hold: Hold, attempts: Attempts, harness: Harness) -> None:
         self._hold = hold
         self._attempts = attempts
-        self._failover = failover
         self._harness = harness
         self._client = harness.client
         self._clock = harness.client.clock
@@ -67,7 +65,6 @@ class RaceRun:
 
         after_release = self._client.activity_since(during_hold.released_ns)
         has_overlapped = during_hold.has_overtaken or _second_got_shared_connection(during_hold.held, after_release)
-        # A failover also races with the held request.
         second_messages = during_hold.before_second + during_hold.of_second
         result = during_hold.result
         # If the second request was answered only after the release, the messages of both requests are mixed from then
@@ -96,8 +93,6 @@ class RaceRun:
             if self._lock_expiry and (write := hold.first_message()):
                 result = await self._lock_expiry.outlast(write)
             held = hold.first_message()
-            if self._failover and held:
-                await self._failover.during_hold(held)
             before_second = _of_other_nodes(held, self._client.activity_since(stalled_ns))
 
             second_sent_ns = self._clock.now_ns()
@@ -108,16 +103,13 @@ class RaceRun:
             has_overtaken = _has_overtaken(held, of_second, is_answered=SECOND in replies)
 
             released_ns = self._clock.now_ns()
-            if self._failover:
-                self._failover.bring_back()
             result = hold.release(result)
         await fault.wait_for_end()
         return _DuringHold(held, before_second, of_second, has_overtaken, released_ns, result)
 
     async def _send(self, position: int) -> None:
-        request, step = self._attempts.requests[position], self._attempts.steps[position]
-        replica = self._failover.entry_for(step.program) if self._failover else position
-        self._reply_by_position[position] = await self._client.send(request, replica, patience_s=self._hold.patience_s)
+        request = self._attempts.requests[position]
+        self._reply_by_position[position] = await self._client.send(request, position, patience_s=self._hold.patience_s)
 
     async def _let_second_run(self, sent_ns: int, result: HoldResult) -> HoldResult:
         """Wait for the second request, and return the hold's result with what that request shows about the lock.

@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 
 from chaosctl.applications.execution.client import MessageKind
 from chaosctl.applications.execution.harness import Harness
-from chaosctl.applications.experiment.trials import CrashTrial, LinkResetTrial, TrialTable
+from chaosctl.applications.experiment.trials import CrashTrial, TrialTable
 from chaosctl.applications.records.events import WarmedUp
 from chaosctl.applications.records.trials import ReferenceRun
 from chaosctl.applications.reference.table_names import is_among
@@ -130,9 +130,9 @@ class Replicas:
 
     def lease_servers(self, name: str) -> list[str]:
         """Return the services at which the replicas of a program seem to agree on their leader."""
-        return sorted({kind.dest for kind in self.idle_calls[name].lease_writes | self.lease_requests(name)})
+        return sorted({kind.dest for kind in self.idle_calls[name].lease_writes | self._lease_requests(name)})
 
-    def lease_requests(self, name: str) -> set[MessageKind]:
+    def _lease_requests(self, name: str) -> set[MessageKind]:
         """Return the polls with which a standby most likely asks for the lease, if the program has a standby.
 
         The best guess is a poll that writes the lease, then one that only standbys send, and then any that they send.
@@ -166,9 +166,6 @@ class Replicas:
         A fault with `when` needs no aiming, because it hits the replica that sends or receives its message.
         """
         injected = fault.injected()
-        match fault:
-            case CrashTrial(when=None, target=program) if program in self.programs:
-                return injected.model_copy(update={"target": (await self.active_first(program))[0]})
-            case LinkResetTrial(source=program) if program in self.programs:
-                return injected.model_copy(update={"source": (await self.active_first(program))[0]})
+        if isinstance(fault, CrashTrial) and fault.when is None and fault.target in self.programs:
+            return injected.model_copy(update={"target": (await self.active_first(fault.target))[0]})
         return injected

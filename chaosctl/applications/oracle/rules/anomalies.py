@@ -33,15 +33,10 @@ SymptomKind = Literal[
     "hangs",
     "touches others",  # Like "harms others", but a timer or a restart may have done it on purpose.
     "repeats a part",
-    "varies more",  # The number of new rows is outside its usual range.
-    "other trait",  # The usual change has hit another row, or has another order or date.
     # The rest may be intended, so the user is asked.
     "undone",
     "claims work",  # The answer looks like a success, but nothing has changed.
-    "denies work",  # The request is refused, but its work is done.
     "succeeds twice",
-    "same answer",
-    "other answer",
 ]
 """What can go wrong, the worst first. Work is "half done" and not "lost" if its attempt got no success."""
 
@@ -98,11 +93,6 @@ class TrialAnomaly(NamedTuple):
 
     For example, two invoices have the same "number", which is not compared because it differs in every run.
     """
-    name: str = ""
-    """The full name of all that differs, if the other values of the `rows` are not in question.
-
-    It is "orders" if only the number of orders is wrong, or "orders.tags" if only the order of the tags is.
-    """
     cell: tuple[Change, str] | None = None
     """The row and the column of a value that the title quotes."""
     details: Sequence[str] = ()
@@ -111,8 +101,6 @@ class TrialAnomaly(NamedTuple):
 
     def names(self, comparison: DataComparison) -> list[str]:
         """Return the tables and columns that differ, as `[expect]` names them."""
-        if self.name:
-            return [self.name]
         if self.column:
             return [name_of(self.rows.surplus[0], self.column)]
         mismatches = self.rows, *(diff.wrong for diff in self.other_endings)

@@ -134,9 +134,6 @@ def _refined_kind(kind: SymptomKind, harm: DataHarm | None, analysis: TrialAnaly
 
 def _may_be_late(anomaly: TrialAnomaly) -> bool:
     """Return whether more work could still repair the anomaly."""
-    if anomaly.type is invariants.COUNT_OUT_OF_RANGE:
-        # For this type, `surplus` has all rows of the trial, and `missing` all of the nearest reference run.
-        return len(anomaly.rows.surplus) < len(anomaly.rows.missing)
     return anomaly.type.kind in ("lost", "not undone", "unfinished")
 
 

@@ -21,8 +21,7 @@ rule that decided it. `wording/symptoms.py` fills in their placeholders, which `
 from msgspec.structs import replace
 
 from chaosctl.applications.oracle.rules.anomalies import ANSWERS, AnomalyType, TrialAnomaly
-from chaosctl.applications.oracle.rules.endings import HELD, OTHER, Ending, EndingDiff, TrialAnalysis
-from chaosctl.applications.oracle.rules.traits import lost_traits, unexpected_traits
+from chaosctl.applications.oracle.rules.endings import Ending, EndingDiff, TrialAnalysis
 from chaosctl.applications.records.changes import Change
 from chaosctl.applications.reference.behavior import is_like
 from chaosctl.applications.reference.comparison import DataComparison, Mismatch, by_kind
@@ -221,95 +220,6 @@ def success_implies_work(analysis: TrialAnalysis) -> TrialAnomaly | None:
     if says_done_already or analysis.ends_with_other_success:
         return TrialAnomaly(CLAIMS_WORK, subjects=[ANSWERS])
     return None
-
-
-DENIES_WORK = AnomalyType(
-    "denies work",
-    "{sent}: it got {statuses}, but all its work is done.",
-    question="May a rejected request take effect?",
-)
-
-
-def refusal_implies_no_work(analysis: TrialAnalysis) -> TrialAnomaly | None:
-    """A request that is unexpectedly refused must not take effect, because its client will assume that it did not."""
-    closest = analysis.closest
-    if closest is None or not analysis.actual:
-        return None
-    is_work_done = closest.ending in (
-        Ending.NO_FAULT,  # The request has taken effect once.
-        Ending.TWICE,  # It has ended as if sent twice in a row.
-        Ending.SERIAL,  # The requests of a race have ended as if sent one after the other.
-        Ending.ONE_UNDONE,  # One attempt has aborted, but the work of another remains.
-    )
-    if not is_work_done:
-        return None
-    is_denied = _does_race_deny_work(closest, analysis) if analysis.trial.race else _do_attempts_deny_work(analysis)
-    return TrialAnomaly(DENIES_WORK, subjects=[ANSWERS]) if is_denied else None
-
-
-def _does_race_deny_work(closest: EndingDiff, analysis: TrialAnalysis) -> bool:
-    """Return whether either request of a race was unexpectedly refused, although both have taken effect."""
-    if closest.abort:
-        return False  # The loser has given up, so its refusal is true.
-    serial_answers = analysis.serial_answers(HELD) + analysis.serial_answers(OTHER)
-    if any(answer.is_refusal for answer in serial_answers):
-        return False  # One is refused even if they are sent one after the other.
-    return any(answer.is_refusal for answer in analysis.trial.answers)
-
-
-def _do_attempts_deny_work(analysis: TrialAnalysis) -> bool:
-    """Return whether a request and all its retries were unexpectedly refused.
-
-    One refusal among them is not enough, because another attempt may have done the work.
-    """
-    return all(answer.is_refusal for answer in analysis.trial.answers) and all(analysis.has_failed)
-
-
-COUNT_OUT_OF_RANGE = AnomalyType(
-    "varies more", "{sent}: {subjects} gained {count}. Without a fault, it gains {fewest} to {most}.", is_weak=True
-)
-
-
-def row_counts_within_range(analysis: TrialAnalysis) -> TrialAnomaly | None:
-    """Where the number of new rows varies without a fault, it stays within the range of the reference runs."""
-    if analysis.closest is None:
-        return None
-    actual = by_kind(analysis.actual)
-    for kind, counts in sorted(analysis.comparison.varying_counts.items()):
-        store, table, verb = kind
-        if store == "redis" or verb != "new":
-            continue
-        count = len(actual[kind])
-        fewest, most = min(counts), max(counts)
-        if count > most:
-            nearest_count = most
-        elif count < fewest and not all(analysis.has_failed):
-            nearest_count = fewest
-        else:
-            continue
-        nearest_rows = analysis.comparison.rows_by_run(kind)[counts.index(nearest_count)]
-        facts = {"count": count, "fewest": fewest, "most": most}
-        return TrialAnomaly(COUNT_OUT_OF_RANGE, facts=facts, rows=Mismatch(actual[kind], nearest_rows), name=table)
-    return None
-
-
-OTHER_TRAIT = AnomalyType("other trait", "{sent}: among the rows with {trait}, {difference}", is_weak=True)
-
-
-def traits_match(analysis: TrialAnalysis) -> TrialAnomaly | None:
-    """The changes have the same traits as in the reference runs.
-
-    A *trait* is a detail that the comparison with an ending leaves out: which row was hit, the order in an array, or
-    the times in a text (`traits.py`).
-    """
-    if analysis.closest is None:
-        return None
-    mismatches = [*lost_traits(analysis), *unexpected_traits(analysis)]
-    if not mismatches:
-        return None
-    first = mismatches[0]
-    facts = {"trait": first.description}
-    return TrialAnomaly(OTHER_TRAIT, facts=facts, rows=first.rows, expected=first.rows.missing, name=first.column)
 
 
 # Other requests.

@@ -18,7 +18,6 @@ from chaosctl.applications.oracle.rules.anomalies import TrialAnomaly
 from chaosctl.applications.oracle.rules.endings import Ending, EndingDiff, TrialAnalysis
 from chaosctl.applications.reference.comparison import Mismatch, tables_of
 from chaosctl.applications.reference.names import differing_names, is_inside, outermost, rows_that_differ_in
-from chaosctl.applications.reference.table_names import tables_among
 
 
 class Review(NamedTuple):
@@ -158,43 +157,9 @@ def _undeclared(names: Iterable[str], rows: Mismatch, analysis: TrialAnalysis, *
     declares nothing.
     """
     matters = partial(analysis.reference.matters, by_name=by_name)
-    must_fail = _lost_in_crash(rows, analysis)  # No design explains such a loss, so it needs no declaration.
+    must_fail: set[str] = set()
     for row in rows.changes:
         cells = [f"{row.table}.{path}".replace("[]", "") for path in row.cells]
         must_fail.update(cell for cell in (row.table, *cells) if row.store == "effect" or matters(cell))
     open_names = [name for name in names if not (matters(name) or analysis.reference.is_ignored(name))]
     return [name for name in open_names if not any(is_inside(cell, [name]) for cell in must_fail)]
-
-
-def _lost_in_crash(rows: Mismatch, analysis: TrialAnalysis) -> set[str]:
-    """Return the tables that lack rows whose commit the database had confirmed before it crashed."""
-    fault = analysis.trial.fault
-    if not fault.is_crash:
-        return set()
-    on_crashed_server: set[str] = set()
-    for message in analysis.warm_up.all_messages():
-        if message.is_sql and message.callee == fault.failed_service:
-            on_crashed_server.update(message.writes)
-
-    # A loss shows in two ways: rows of earlier requests are gone, or the request's own rows are missing.
-    gone = {row.table for row in rows.surplus if row.is_foreign and row.verb == "gone"}
-    lost = gone - tables_among(gone, analysis.warm_up.polled)  # A timer may purge a table that it polls.
-    has_succeeded_at_once = analysis.has_failed == [False]  # There was one attempt, and it did not fail.
-    if has_succeeded_at_once:  # After an error, the program may have taken its rows back.
-        untouched = tables_of(rows.missing) - tables_of(analysis.actual)
-        lost |= tables_among(untouched, _committed_before_fault(analysis))
-    return tables_among(lost, on_crashed_server)
-
-
-def _committed_before_fault(analysis: TrialAnalysis) -> set[str]:
-    """Return the tables whose writes are all confirmed by the time of the message at which the fault waits."""
-    messages = analysis.request.messages
-    # The messages of one transaction share the number `exchange`.
-    confirmed_exchanges = set()
-    for message in messages:
-        if message.commits and message.is_answer:
-            confirmed_exchanges.add(message.exchange)
-        if message.triggers(analysis.trial.fault):
-            unconfirmed_writes = [each.writes for each in messages if each.exchange not in confirmed_exchanges]
-            return analysis.request.writes.difference(*unconfirmed_writes)
-    return set()

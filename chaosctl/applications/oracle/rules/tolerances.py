@@ -167,10 +167,8 @@ class Tolerances:
         SMTP has no idempotency key, so a program that does not know whether a mail has arrived must send it again.
         """
         trial = self.trial
-        # If a failover has only held the sender's message back, no answer was lost, so a second mail is not excused.
-        # That is the case if the sender was only paused, or did not fail at all.
-        is_only_held = trial.has_stalled_leader or (trial.is_failover and not trial.hits_active_replica)
-        if trial.may_break_something and not is_only_held:
+        # A failover only holds the sender's message back. No answer is lost, so a second mail is not excused.
+        if trial.may_break_something and not trial.is_failover:
             yield from (change for change in self._duplicates(mismatch) if change.store == "mail")
 
     # What the rules share.

@@ -22,14 +22,13 @@ def topics_of(trial: Trial) -> Iterator[Topic]:
         if tests_data(trial):
             yield [invariants.no_collateral_writes]
             yield [_first_of(_about_own_work(trial)), invariants.no_doubtful_abort, invariants.repeat_is_whole]
-            yield [invariants.row_counts_within_range]
     yield [invariants.later_requests_unaffected]
     yield [invariants.scenario_passes]
 
 
 def tests_data(trial: Trial) -> bool:
-    """Return whether the changes of a trial are judged. A burst of resets tests only the recovery."""
-    return bool(trial.answers) and not trial.not_injected_reason and not trial.fault.is_burst
+    """Return whether the changes of a trial are judged."""
+    return bool(trial.answers) and not trial.not_injected_reason
 
 
 def _about_own_work(trial: Trial) -> list[Invariant]:
@@ -40,10 +39,8 @@ def _about_own_work(trial: Trial) -> list[Invariant]:
             race_invariants.no_deadlock_reaches_client,
             race_invariants.no_valid_request_refused,
             race_invariants.at_most_one_winner,
-            race_invariants.answers_unique,
-            race_invariants.answers_serializable,
         ]
-    return [*in_order, invariants.success_implies_work, invariants.refusal_implies_no_work, invariants.traits_match]
+    return [*in_order, invariants.success_implies_work]
 
 
 def _first_of(overlapping: list[Invariant]) -> Invariant:

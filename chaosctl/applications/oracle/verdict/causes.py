@@ -32,7 +32,6 @@ _SHARED_CAUSES: dict[SymptomKind, str] = {
     "lost": "missing",
     "hangs": "no timeout",
     "touches others": "touches others",
-    "varies more": "varies more",
 }
 """The name of the cause for each kind of symptom that often comes from shared code, such as a feed or a log.
 
@@ -176,7 +175,7 @@ def _specific_cause(trial: Trial, symptom: Symptom, warm_up: WarmUp) -> Cause:
     """Return a cause that names the request and the kind of symptom, or the fault if that tells bugs apart better."""
     request = _routes_text(trial)
     if symptom.kind == "stuck":
-        fault = "resets" if trial.fault.is_burst else trial.fault.injected().kind
+        fault = trial.fault.injected().kind
         target = trial.fault.failed_service
         where = f" of {target}" if target else _link_text(trial, warm_up)
         return Cause(f"stuck after {fault}{where}")

@@ -10,7 +10,7 @@ from typing import get_args
 
 from msgspec.structs import replace
 
-from chaosctl.applications.experiment.trials import FailoverTrial, HalfOpenTrial
+from chaosctl.applications.experiment.trials import HalfOpenTrial
 from chaosctl.applications.oracle.rules.anomalies import SymptomKind
 from chaosctl.applications.oracle.rules.harm import DataHarm
 from chaosctl.applications.oracle.verdict.causes import Cause, Suspect
@@ -31,7 +31,7 @@ def group_by_cause(suspects: Iterable[Suspect]) -> dict[Cause, list[Suspect]]:
         while cause in groups:  # Groups that differ only in their places or their worker still need two names.
             number += 1
             cause = Cause(f"{name} ({number})", subjects)
-        groups[cause] = sorted(group, key=rank_in_group)
+        groups[cause] = sorted(group, key=rank_of)
     return groups
 
 
@@ -99,17 +99,11 @@ def _is_part_of(cause: Cause, wider: Cause) -> bool:
 # Which suspect comes first.
 
 
-def rank_in_group(suspect: Suspect) -> tuple[object, ...]:
-    """Return a key that puts a failover with an added race last, because a plain one is easier to understand."""
-    is_combined = isinstance(suspect.fault, FailoverTrial) and suspect.fault.race is not None
-    return not suspect.symptom.is_proven, is_combined, _rank(suspect)
-
-
 def _worst_rank(group: list[Suspect]) -> tuple[object, ...]:
-    return min(_rank(suspect) for suspect in group)
+    return min(rank_of(suspect) for suspect in group)
 
 
-def _rank(suspect: Suspect) -> tuple[object, ...]:
+def rank_of(suspect: Suspect) -> tuple[object, ...]:
     """Return a key that sorts proven before doubtful, then the worse harm first, and then the wider damage."""
     symptom = suspect.symptom
     worst_first = get_args(SymptomKind)

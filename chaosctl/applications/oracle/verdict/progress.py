@@ -14,27 +14,23 @@ from chaosctl.applications.records.warm_up import KnownRequest, WarmUp
 
 
 class PlanProgress:
-    """The plan of a search beside its recorded trials.
-
-    A failover's follow-up is a second record with the same name, and replaces the failover in `_last_by_name`. So a
-    failover whose follow-up was not injected counts as tried, but does not cover what the plan wanted of it.
-    """
+    """The plan of a search beside its recorded trials."""
 
     def __init__(self, search: Search, trials: list[Trial]) -> None:
         self._search = search
         self._trials = trials
-        self._last_by_name = {trial.name: trial for trial in trials}
+        self._by_name = {trial.name: trial for trial in trials}
 
     def tried_count(self) -> int:
         """Return how many trials have happened."""
-        return sum(not (trial.not_injected_reason or trial.is_follow_up) for trial in self._trials)
+        return sum(not trial.not_injected_reason for trial in self._trials)
 
     def by_request(self, warm_up: WarmUp) -> list[TriedRequest]:
         """Return for each request of the plan how many faults and races it got, and how many trials are left."""
         rows = {request.name: TriedRequest(name=request.name) for request in warm_up.requests}
         planned = set()
         for entry in self._search.plan:
-            trial = self._last_by_name.get(entry.name)
+            trial = self._by_name.get(entry.name)
             requests = rows.keys() & set(entry.fault.requests)
             planned |= requests
             for request in requests:
@@ -55,10 +51,9 @@ class PlanProgress:
         which holds an earlier message, has taken its place in the plan.
         """
         planned = {entry.name for entry in self._search.plan}
-        without_follow_ups = {trial.name: trial for trial in self._trials if not trial.is_follow_up}
         names_by_reason = defaultdict(list)
         for entry in self._search.plan:
-            trial = without_follow_ups.get(entry.name)
+            trial = self._by_name.get(entry.name)
             if trial is None:
                 names_by_reason[self._why_not_run()].append(entry.name)
                 continue
@@ -94,12 +89,12 @@ class PlanProgress:
 
     def gaps_of_unfinished_plan(self) -> Iterator[str]:
         """Yield a gap if a part of the plan is left, or if nothing at all was tested."""
-        left_count = sum(entry.name not in self._last_by_name for entry in self._search.plan)
+        left_count = sum(entry.name not in self._by_name for entry in self._search.plan)
         if left_count:
             yield f"{count_text(left_count, 'trial')} {self._why_not_run()}."
         elif not (self._search.plan or self._search.why_stopped):
             yield "No trial was planned: chaosctl saw no request that changes data. Add such a request to the scenario."
-        elif all(trial.not_injected_reason for trial in self._last_by_name.values()):
+        elif all(trial.not_injected_reason for trial in self._by_name.values()):
             yield "No trial was run."
 
     def gaps_of_missed_faults(self) -> Iterator[str]:
@@ -109,8 +104,8 @@ class PlanProgress:
         """
         required = []
         for entry in self._search.plan:
-            if entry.covers and entry.name in self._last_by_name:
-                required.append((entry, self._last_by_name[entry.name]))
+            if entry.covers and entry.name in self._by_name:
+                required.append((entry, self._by_name[entry.name]))
         covered = set()
         for entry, trial in required:
             # A race also counts as covered if the program made the second request wait, and so prevents that race.
@@ -123,7 +118,7 @@ class PlanProgress:
                 yield f"A trial was not injected: {entry.name}. The reason: {trial.not_injected_reason}."
 
     def gaps_of_read_errors(self) -> Iterator[str]:
-        for trial in self._trials:  # A follow-up has the name of its failover, and must not hide its error.
+        for trial in self._trials:
             if trial.observation.read_error:
                 yield f"The changes could not be read: {trial.observation.read_error}"
 

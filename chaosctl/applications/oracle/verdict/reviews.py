@@ -16,7 +16,7 @@ from itertools import chain
 from typing import NamedTuple
 
 from chaosctl.applications.oracle.verdict.causes import Suspect
-from chaosctl.applications.oracle.verdict.grouping import rank_in_group
+from chaosctl.applications.oracle.verdict.grouping import rank_of
 from chaosctl.applications.reference.names import is_inside, outermost
 
 
@@ -39,7 +39,7 @@ def group_reviews(suspects: Iterable[Suspect]) -> list[ReviewGroup]:
     Each round begins with the plainest suspect, which has the fewest choices and names. The counter and the balance
     above thus get separate groups, so that nobody ignores both with one line.
     """
-    left = sorted((each for each in suspects if each.symptom.is_to_review), key=rank_in_group)
+    left = sorted((each for each in suspects if each.symptom.is_to_review), key=rank_of)
     groups: list[ReviewGroup] = []
     asked: list[str] = []
 

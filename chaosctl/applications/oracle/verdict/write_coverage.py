@@ -19,7 +19,7 @@ from chaosctl.applications.records.trials import ReferenceRun, Trial
 from chaosctl.applications.records.warm_up import CLIENTS, KnownRequest, UsualMessage
 from chaosctl.applications.reference.behavior import LeftOut, ReferenceBehavior, RequestScope
 from chaosctl.applications.reference.comparison import DataComparison, by_kind, tables_of
-from chaosctl.applications.reference.row_traits import Trait
+from chaosctl.applications.reference.names import name_of
 from chaosctl.applications.reference.table_names import is_among
 from chaosctl.experiment.suggestions import join_names
 
@@ -242,23 +242,11 @@ def _left_out(scope: RequestScope, changes: list[Change]) -> Iterator[_Omission]
 
 
 def _times_and_orders(change: Change) -> Iterator[_Omission]:
-    """Yield the columns of a change that have a time or an array, because those are compared only in part.
-
-    A time prints as the placeholder TIME, both alone and inside a text. The `traits` of a change are further facts
-    about its row, with names such as "old value of paid_at" and "order in tags".
-    """
-    times = set()
-    orders = set()
-    for path, (_old, new) in change.cells.items():
-        if TIME in str(new):
-            times.add(f"{change.table}.{path}")
-    for name, text in change.traits.items():
-        if text == TIME:
-            times.add(f"{change.table}.{name.removeprefix(Trait.OLD)}")
-        if name.startswith(Trait.ORDER):
-            orders.add(f"{change.table}.{name.removeprefix(Trait.ORDER)}")
-    yield _NotCompared("Differences in times that the clock could explain", times)
-    yield _NotCompared("The order within arrays, where it varies or two requests race", orders)
+    """Yield the columns of a change that have a time or an array, because those are compared only in part."""
+    times = [name_of(change, path) for path, (_old, new) in change.cells.items() if TIME in str(new)]
+    arrays = [name_of(change, path.partition("[]")[0]) for path in change.cells if "[]" in path]
+    yield _NotCompared("Times inside a text, and differences that the clock could explain", times)
+    yield _NotCompared("The order within arrays", arrays)
 
 
 def _what_varies(reference: ReferenceBehavior, tested: Sequence[str]) -> Iterator[_Omission]:

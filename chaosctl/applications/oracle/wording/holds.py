@@ -9,8 +9,8 @@ from chaosctl.applications.records.trials import Trial
 TIMER_ADVICE = "Shorten that timer for the test, or raise recovery_timeout."
 
 _OUTLASTED = {
-    "recovery": "meanwhile, a program resolved a prepared branch",
-    "timer": "meanwhile, a check-back or a sweeper ran",
+    "timer": "meanwhile, a check-back came",
+    "failover": "meanwhile, another replica could do the same work",
     "timeout": "it arrived after the caller had timed out",
     "compensation": "it arrived after the caller had timed out",
 }
@@ -34,7 +34,7 @@ def how_held(trial: Trial) -> list[str]:
 
 def not_outlasted(trial: Trial) -> str:
     """Return what a trial has left untested because its hold did not outlast the timer, or "" if nothing."""
-    if trial.until and trial.not_injected_reason and not trial.is_failover:
+    if trial.until and trial.not_injected_reason:
         return f"A late {_held_message(trial)} in {trial.requests[0]}: {trial.not_injected_reason}."
     if not trial.hold.not_outlasted:
         return ""

@@ -17,7 +17,7 @@ from msgspec.structs import replace
 
 from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.facts.request_flow import CLIENT, Hop
-from chaosctl.applications.experiment.trials import DelayTrial, FailoverTrial, HoldTrial, RaceTrial
+from chaosctl.applications.experiment.trials import FailoverTrial, HoldTrial, RaceTrial
 from chaosctl.applications.oracle.wording.stacks import stacks_of
 from chaosctl.applications.records.events import TrialEnded, WarmedUp
 from chaosctl.applications.records.exploration import Finding, Statement
@@ -74,9 +74,8 @@ def with_places(finding: Finding, recording: Recording, recordings: Sequence[Rec
 def _expected_messages(trial: Trial, recording: Recording) -> list[UsualMessage]:
     """Return the messages of the request without a fault, or none if the trial cannot be compared with them."""
     warm_ups = events_of(recording, WarmedUp)
-    has_several_requests = trial.race or trial.fault.is_burst
     is_truncated = len(trial.observation.messages) >= MAX_TRIAL_MESSAGES
-    if has_several_requests or is_truncated or not warm_ups:
+    if trial.race or is_truncated or not warm_ups:
         return []
     return warm_ups[-1].warm_up.request(trial.requests[0]).messages
 
@@ -256,9 +255,9 @@ def _fault_text(hop: Hop, trial: Trial) -> str:
         return "fault at its response"
     # A failover holds only the message of its trigger. The failed replica may lose further messages.
     if isinstance(trial.fault, FailoverTrial):
-        is_held = trial.active_failure != "crash" and has_label(hop.label, trial.fault.when.message)
+        is_held = has_label(hop.label, trial.fault.when.message)
     else:
-        is_held = isinstance(trial.fault, DelayTrial | HoldTrial | RaceTrial)
+        is_held = isinstance(trial.fault, HoldTrial | RaceTrial)
     return "held" if is_held else "fault here"
 
 

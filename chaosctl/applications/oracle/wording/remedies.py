@@ -36,7 +36,7 @@ _DECISION = "Log the decision before the second phase, and resolve each prepared
 _ONE_LEADER = (
     "Let a replica be leader only while the store confirms its lease, and guard its writes with a fencing token."
 )
-_ONE_OUTCOME = "Let the check-back or sweeper store its decision in a row that makes the late transaction fail."
+_ONE_OUTCOME = "Let the check-back store its decision in a row that makes the late transaction fail."
 _CURSOR = "Let the reader mark each row as done, because rows can be committed out of key order."
 
 _BY_KIND: dict[SymptomKind, str] = {
@@ -81,7 +81,7 @@ def _for_hold(symptom: Symptom, trial: Trial) -> str:
     has_outlasted_lock = trial.hold.expired_lock or trial.has_stalled_leader
     if has_outlasted_lock and symptom.kind in ("race", "doubled"):
         return _FENCING
-    is_leader_healthy = trial.is_failover and not trial.hits_active_replica
+    is_leader_healthy = trial.is_failover and not trial.has_stalled_leader
     if is_leader_healthy and symptom.kind == "doubled":  # A second replica has worked beside the leader.
         return _ONE_LEADER
     has_event_come = not trial.hold.not_outlasted

@@ -25,7 +25,6 @@ from chaosctl.applications.oracle.rules.endings import Ending, EndingDiff, Trial
 from chaosctl.applications.oracle.rules.harm import DataHarm, reversed_columns
 from chaosctl.applications.oracle.rules.partial_work import Between
 from chaosctl.applications.oracle.wording.differences import DifferenceLine, cell_text, lines_of, names_text
-from chaosctl.applications.oracle.wording.failovers import absence_details
 from chaosctl.applications.oracle.wording.holds import how_held
 from chaosctl.applications.records.trials import Trial
 from chaosctl.applications.reference.names import is_inside
@@ -260,6 +259,8 @@ def _how_sent(trial: Trial) -> str:
 
     if trial.has_stalled_leader:
         how += f", with a pause of the active {trial.fault.failed_service}"
+    elif trial.is_failover:
+        how += f", with a standby {trial.fault.failed_service} cut off from its lease"
     elif trial.hold.expired_lock:
         how += f", with a stall of {trial.hold.held_s:.0f} s during which its lock expired"
     return f"{trial.requests[0]}, {how}"
@@ -316,7 +317,6 @@ def _details(diagnosis: Diagnosis, analysis: TrialAnalysis) -> list[str]:
     details = _further_evidence(diagnosis, analysis)
     if diagnosis.deviations or trial.race:
         details += how_held(trial)
-    details += absence_details(trial, is_repeated=diagnosis.anomaly.type is invariants.TOO_MUCH)
     if diagnosis.is_question and diagnosis.doubt:  # `Symptom.doubt` is taken by the question.
         details.append(diagnosis.doubt)
     return details

@@ -3,15 +3,12 @@
 bug     takes the money before it notes the payment, so a retry pays twice
 plain   notes no payment, so each request pays
 slow    pays in the background
-queue   pays through a queue, whose worker needs half a second for each job. This is correct
 locked  like bug, and a request that meets another one raises an error after it has paid
 """
 
 import os
 import sys
 import threading
-import time
-from contextlib import suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import redis
@@ -28,24 +25,12 @@ def pay(user):
         store.set(f"seen:{user}", "yes")
 
 
-def work():
-    while not time.sleep(0.1):
-        with suppress(redis.RedisError):
-            if user := store.lindex("jobs", 0):
-                for _ in range(5):
-                    store.set(f"paid:{user.decode()}", 30)
-                    time.sleep(0.1)
-                store.lrem("jobs", 1, user)
-
-
 class Handler(BaseHTTPRequestHandler):
     def do_POST(self):
         user = self.path[1:]
         store.incrby(f"calls:{user}", 1)
         if HABIT == "slow":
             threading.Timer(1, pay, [user]).start()
-        elif HABIT == "queue":
-            store.rpush("jobs", user)
         elif HABIT == "locked":
             is_alone = store.set(f"lock:{user}", "yes", nx=True)
             pay(user)
@@ -65,6 +50,4 @@ class Handler(BaseHTTPRequestHandler):
         self.wfile.write(body)
 
 
-if HABIT == "queue":
-    threading.Thread(target=work).start()
 ThreadingHTTPServer(("127.0.0.1", int(sys.argv[1])), Handler).serve_forever()

@@ -91,13 +91,3 @@ def test_a_scenario_that_pauses_before_it_looks_too_early_is_still_held_until_th
     text = (WALLET % ("slow", "INCRBY calls:*")).replace("&&", "&& sleep 0.7 &&")
     Path("wallet.toml").write_text(with_program(Path(__file__).with_name("planted_wallet.py"), text))
     assert (result := api.run("wallet.toml")).verdict == "pass", result
-
-
-@pytest.mark.processes
-@pytest.mark.conformance
-def test_the_jobs_that_a_burst_leaves_to_a_slow_worker_are_no_lasting_harm():
-    require("redis")
-    text = (WALLET % ("queue", "LREM jobs")).replace(" && curl -fs {url}/{id} | grep -x 30", "")
-    text = f'expect.matters = ["*"]\n{text}burst = 25\n'
-    Path("wallet.toml").write_text(with_program(Path(__file__).with_name("planted_wallet.py"), text))
-    assert (result := api.run("wallet.toml")).verdict == "pass", result

@@ -1,4 +1,4 @@
-"""A job table with leases, and one worker with two threads. With BUG=1, a thread works on after its lease has expired.
+"""A job table with leases, and one worker with two threads.
 
 As real workers do, it has a name with its process ID, which it writes into its jobs and into a heartbeat row.
 With NOTICES=ADDRESS, a job begins with a call that times out after 1 s.
@@ -36,7 +36,7 @@ def work(db, name, tries):
         urlopen(f"http://{address}{name}", b"", timeout=1).close()
     with db.transaction():
         (latest,) = db.execute("SELECT tries FROM jobs WHERE name = %s FOR UPDATE", [name]).fetchone()
-        if latest == tries or os.environ["BUG"] == "1":
+        if latest == tries:
             db.execute("UPDATE totals SET amount = amount + 5")
             db.execute("UPDATE jobs SET state = 'done', worker = %s WHERE name = %s", [WORKER, name])
 

@@ -1,5 +1,6 @@
 """A trial of the default plan finds each bug of the examples in which a message must be late, and passes its twin."""
 
+import json
 import shutil
 from pathlib import Path
 
@@ -106,18 +107,6 @@ def end(message, outcome):
 def deliver_and_check_back(): pass
 ROUTES |= {"/half": keep_half, "/end": end}
 """,
-    "a sweeper with one statement in the same program": """
-def sweep():
-    while not time.sleep(0.5):
-        with transaction() as db:
-            db.execute("DELETE FROM messages WHERE state = 'half' AND created_at < now() - interval '4 seconds'")
-if ROLE == "bank":
-    call = lambda _service, path, **fields: ROUTES[path](**fields)
-    threading.Thread(target=sweep, daemon=True).start()
-if ROLE == "broker":
-    call = lambda service, path, send=call, **fields: service == "phones" and send(service, path, **fields)
-    end = lambda *_: None
-""",
 }
 
 
@@ -130,7 +119,7 @@ def test_each_kind_of_timer_is_outlasted(kind):
 def test_a_check_back_that_comes_too_late_is_named():
     copy_example("half-message")
     Path("topup.py").write_text(Path("topup.py").read_text().replace("'2 seconds'", "'1 hour'"))
-    assert "no check-back or sweeper ran within" in run_trial("early-rollback", LATE_DEBIT, ExitCode.UNKNOWN)
+    assert "no check-back came within" in run_trial("early-rollback", LATE_DEBIT, ExitCode.UNKNOWN)
 
 
 def test_a_cursor_is_seen_to_skip_a_row_and_marked_rows_pass():
@@ -157,24 +146,16 @@ def plant_jobs(more_toml=""):
     Path("jobs.toml").write_text(JOBS + more_toml)
 
 
-def test_a_thread_that_works_on_without_its_lease_is_found_and_a_fenced_one_passes():
-    plant_jobs()
-    fault = hold("POST /jobs/*", "db", "worker", "answer to UPDATE jobs", until="timer")
-    assert "totals.amount rose by 10" in run_trial("jobs", fault, ExitCode.REGRESSED, 'system.environment.BUG="1"')
-    run_trial("jobs", fault, ExitCode.PASSED, 'system.environment.BUG="0"')
-
-
 def test_the_name_and_the_heartbeat_of_a_restarted_worker_are_neither_harm_nor_a_job():
-    plant_jobs('[system.environment]\nBUG = "0"\n')
-    process = run_chaosctl("explore", "jobs.toml", "--workers", "2")
+    plant_jobs()
+    process = run_chaosctl("explore", "jobs.toml", "--workers", "2", "--json")
     assert process.returncode == ExitCode.PASSED, process.stdout + process.stderr
-    assert "What the idle application changes too: workers" in process.stdout
+    assert "workers" in json.loads(process.stdout)["not_compared"]["What the idle application changes too"]
 
 
 NOTICES = """
 notices = { start = ["python3", "jobs.py", "notices", "{db:5432}", "{port:80}"], ready = "http://{listen:80}/" }
 [system.environment]
-BUG = "0"
 NOTICES = "{notices:80}"
 """
 

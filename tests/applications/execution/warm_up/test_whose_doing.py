@@ -82,11 +82,6 @@ def test_the_usual_status_of_a_request_is_no_outage():
     assert [(answer.status, answer.is_error) for answer in ended.trial.answers] == [("503", False)]
 
 
-def test_a_scenario_that_we_keep_waiting_is_not_blamed():
-    (ended,) = events_of(run("", ['kind = "delay"\namount = "11s"']), TrialEnded)
-    assert ended.trial.scenario.has_timed_out
-
-
 def test_our_own_timeout_is_named():
     with pytest.raises(RunError, match=r"took longer than workload\.timeout"):
         run("slow", [RESET], 'workload.timeout="1s"')
