@@ -17,7 +17,7 @@ from chaosctl.applications.records.encoding import decode, encode
 from chaosctl.applications.records.exploration import PlannedTrial
 from chaosctl.cli.app import app
 from chaosctl.cli.schema import schema
-from chaosctl.experiment.load import load
+from chaosctl.experiment.load import load, load_file
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.search.shrink.reduction import Reduction
@@ -131,6 +131,16 @@ def test_a_wrong_trial_gets_one_error_with_its_place(kind, keys, message):
     with pytest.raises(BadInput, match=rf":[23]:\d+: trials\[0\].*{message}") as error:
         load(file_with((kind, keys)), catalogue())
     assert len(error.value.diagnostics) == 1
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("text", ["1", "true", "1.50", "2031-05-01"])
+def test_set_keeps_a_plain_value_as_written_if_its_key_takes_a_string(text):
+    overrides = [f"system.environment.DEBUG={text}", "system.services.api.replicas=3"]
+    application = load_file(SHOP, catalogue(), overrides)
+    inherited = load(trial_file("a", str(SHOP), overrides, None), catalogue())
+    for api in (application.system.services["api"], inherited.system.services["api"]):
+        assert (api.environment["DEBUG"], api.replicas) == (text, 3)
 
 
 def test_two_trials_cannot_have_one_name():

@@ -26,7 +26,7 @@ from chaosctl.experiment.toml.dump import as_written
 from chaosctl.experiment.toml.overrides import apply_overrides, parse_path
 from chaosctl.experiment.toml.parsing import decode, parse, read_experiment_file
 from chaosctl.experiment.values import TomlTable, toml_assignments
-from chaosctl.services.experiment.application_model import ApplicationExpect
+from chaosctl.services.experiment.application_model import ApplicationExpect, ApplicationExperiment
 from chaosctl.services.experiment.model import ServiceExpect
 from chaosctl.services.experiment.paths import make_paths_absolute
 from chaosctl.services.experiment.short_form import expand_short_form, write_short_form
@@ -104,8 +104,7 @@ def find_application(data: TomlTable, diagnostics: Diagnostics) -> Path:
 def with_application(data: TomlTable, file: Path, catalogue: Catalogue) -> TomlTable:
     """Return `data` with the system, the requests and the effects of the application's `file`, which must be valid."""
     application = _read(file)
-    apply_overrides(application, data.get("set", []))
-
+    apply_overrides(application, data.get("set", []), ApplicationExperiment)
     expand_short_form(application, Diagnostics(str(file)))
     fill_plain_variables(application, catalogue, Diagnostics(str(file)))
     make_paths_absolute(application, file.parent.resolve())  # This file may be in another folder.

@@ -1,16 +1,20 @@
 """Applies `--set workload.clients=16` to the parsed file before it is validated.
 
 A value is parsed as TOML if possible: `16`, `true`, `["n1"]`. Otherwise it is a string, so `50ms` needs no quotes.
+For a key that takes only a string, `16` and `true` stay as they are written, because a shell would remove their quotes.
 """
 
 import re
-from collections.abc import Sequence
-from typing import Any
+from collections.abc import Iterator, Sequence
+from typing import Annotated, Any, get_args, get_origin
 
 import tomli
 
+from chaosctl.experiment.table import TableModel
 from chaosctl.experiment.toml.diagnostics import diagnostic_without_line
+from chaosctl.experiment.toml.fields import fields_by_key
 from chaosctl.experiment.toml.positions import KeyPath, path_text
+from chaosctl.experiment.toml.type_hints import dict_value_type, list_item_type, union_members
 from chaosctl.experiment.values import TomlTable
 from chaosctl.support.errors import Diagnostic
 
@@ -18,13 +22,18 @@ _PATH_STEP = re.compile(r'(?:^|\.)(?:(?P<bare>[A-Za-z0-9_-]+)|"(?P<quoted>[^"]+)
 """One step of a key path: `.key`, `."a key"` or `[0]`."""
 
 
-def apply_overrides(data: TomlTable, overrides: Sequence[str]) -> tuple[dict[KeyPath, str], list[Diagnostic]]:
-    """Change `data` in place. Return the override that set each path, and the errors of invalid overrides."""
+def apply_overrides(
+    data: TomlTable, overrides: Sequence[str], model: type[TableModel] = TableModel
+) -> tuple[dict[KeyPath, str], list[Diagnostic]]:
+    """Change `data` in place. Return the override that set each path, and the errors of invalid overrides.
+
+    The `model` of the file tells which keys take a string.
+    """
     override_by_path: dict[KeyPath, str] = {}
     errors: list[Diagnostic] = []
     for override in overrides:
         try:
-            path, value = _parse_override(override)
+            path, value = _parse_override(override, model)
             _assign(data, path, value)
         except ValueError as error:
             errors.append(diagnostic_without_line(f"--set {override}", str(error)))
@@ -33,13 +42,37 @@ def apply_overrides(data: TomlTable, overrides: Sequence[str]) -> tuple[dict[Key
     return override_by_path, errors
 
 
-def _parse_override(override: str) -> tuple[KeyPath, object]:
+def _parse_override(override: str, model: type[TableModel]) -> tuple[KeyPath, object]:
     """Return the path and the value of `KEY=VALUE`. Raises ValueError with a message for the user."""
     key, equals, text = override.partition("=")
     path = parse_path(key.strip())
     if not equals or path is None:
         raise ValueError("must look like workload.clients=16 or faults[0].at=5s.")
-    return path, _parse_value(text.strip())
+    value = _parse_value(text.strip())
+    if not isinstance(value, str | list | dict) and set(_types_at(path, model)) - {None} == {str}:
+        return path, text.strip()
+    return path, value
+
+
+def _types_at(path: KeyPath, annotation: Any) -> Iterator[Any]:
+    """Yield the types that a value at this path may have. Lists are left out, because no plain value is one."""
+    for member in union_members(annotation):
+        if get_origin(member) is Annotated:
+            yield from _types_at(path, get_args(member)[0])
+        elif path:
+            yield from _types_at(path[1:], _type_below(member, path[0]))
+        elif get_origin(member) is not list:
+            yield member
+
+
+def _type_below(annotation: Any, step: str | int) -> Any:
+    """Return the type of one key or item, or None if it is not known."""
+    if isinstance(step, int):
+        return list_item_type(annotation)
+    if isinstance(annotation, type) and issubclass(annotation, TableModel):
+        field = fields_by_key(annotation).get(step)
+        return field.annotation if field else None
+    return dict_value_type(annotation)
 
 
 def parse_path(text: str) -> KeyPath | None:
