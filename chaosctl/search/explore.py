@@ -11,7 +11,8 @@ Only a simulation reaches the same sites again, so nodes on processes get only t
 thresholds, only those that forbid damage apply (`kept_thresholds.py`).
 """
 
-from collections.abc import Callable
+import os
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from itertools import chain
 from pathlib import Path
@@ -33,6 +34,7 @@ from chaosctl.search.swarm import has_storms
 from chaosctl.search.sweep import Sweep, SweepOptions
 from chaosctl.search.sweep.runner import SweepRunner
 from chaosctl.support.errors import BadInput
+from chaosctl.support.registry import load
 from chaosctl.support.text import plural
 
 DEFAULT_TIME_S = 60.0
@@ -69,6 +71,24 @@ class Display(NamedTuple):
 
 Explorer = Callable[[Plan, ExploreOptions, Path, Display], Sweep]
 """Searches the subject of a plan, with its results below the path. Ctrl-C keeps the results so far."""
+
+
+def explore_plan(plan: Plan, options: ExploreOptions, results: Path, display: Display) -> Sweep:
+    """Search a pattern or a service with the explorer of its subject. Raises BadInput if an option does not fit it."""
+    if options.only or options.resumes:
+        raise BadInput("--only and --resume need an application. Simulations resume automatically.")
+    if options.dask and plan.subject.default_runtime != "simulation":
+        raise BadInput(f"--dask needs a simulation, but {plan.experiment.name} runs on processes.")
+    explorer: Explorer = load(plan.subject.explorer)
+    return explorer(plan, options, results, display)
+
+
+def scenario_overrides(command: Sequence[str], file: Path) -> list[str]:
+    """Return the `--set` arguments that make a command the scenario of a file. It starts in the current folder."""
+    if not command:
+        return []
+    folder = os.path.relpath(Path.cwd(), file.parent.resolve())
+    return [f"workload.scenario={toml_text(list(command))}", f"workload.folder={toml_text(folder)}"]
 
 
 def explore_nodes(plan: Plan, options: ExploreOptions, results: Path, display: Display) -> Sweep:

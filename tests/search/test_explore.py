@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
+from chaosctl import api
 from chaosctl.cli.app import app
 from chaosctl.experiment.load import load, load_file
 from chaosctl.experiment.toml.dump import dump
@@ -288,3 +289,11 @@ def test_a_drawn_partition_need_not_meet_a_request_of_the_minority(is_drawn, ver
     result = run_seed(SeedJob(text, 1))
     assert result.verdict == verdict
     assert "no-minority-progress" not in result.passed_checks
+
+
+@pytest.mark.thorough
+@pytest.mark.processes
+@pytest.mark.parametrize(("broken", "verdict"), [({}, "pass"), ({"system.broken": "ack-before-fsync"}, "fail")])
+def test_the_python_function_searches_a_pattern_as_the_command_does(broken, verdict):
+    result = api.explore("single/crash", seeds=3, limit=1, first_seed=1, workers=1, overrides=broken)
+    assert (result.verdict, bool(result), bool(result.failures)) == (verdict, verdict == "pass", verdict == "fail")
