@@ -25,10 +25,12 @@ from chaosctl.applications.records.events import ResetTried, WarmedUp
 from chaosctl.applications.records.trials import Trial
 from chaosctl.applications.records.warm_up import WarmUp
 from chaosctl.applications.reference.behavior import ReferenceBehavior
+from chaosctl.applications.reference.declarations import unmatched_names
 from chaosctl.faults.schedule import Schedule
 from chaosctl.recording.event_types.runner import NotTried
 from chaosctl.runner.recovery import Recovery
 from chaosctl.services.requests.application import Application
+from chaosctl.support.progress import warn
 
 
 class QueuedTrial(NamedTuple):
@@ -122,6 +124,10 @@ class Trials:
         replicas.learn()
         stacks.learn()
         self.application.journal.event(WarmedUp, warm_up=harness.reference.warm_up)
+        expect = self.application.experiment.expect
+        for key, patterns in (("matters", expect.matters), ("ignore", expect.ignore)):
+            for sentence in unmatched_names(key, patterns, [harness.reference]):
+                warn(sentence)
         if queue:
             queue.report_warmed_up(harness.reference.warm_up, cache)
 

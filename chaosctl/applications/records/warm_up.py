@@ -239,7 +239,9 @@ class WarmUp(Record, kw_only=True):
     """
     effects: dict[str, KnownEffect] = {}
     tables: list[str] = []
-    """The tables that chaosctl reads."""
+    """The tables that chaosctl reads. If there are several SQL servers, each begins with its own, as in "db/orders"."""
+    columns: list[str] = []
+    """Their columns, such as "orders.total"."""
     too_large: list[str] = []
     """The tables that are too large for chaosctl to read."""
     work_pause_s: float = 0.0
@@ -284,6 +286,14 @@ class WarmUp(Record, kw_only=True):
         """Yield the usual messages of all requests."""
         for request in self.requests:
             yield from request.messages
+
+    def spellings_of(self, name: str) -> list[str]:
+        """Return how `[expect]` may name a table or column: as it is, and on any server, without the "db/"."""
+        server, slash, bare_name = name.partition("/")
+        is_table = slash and any(
+            table.startswith(server + slash) for table in self.tables
+        )  # A key may have a slash too.
+        return [name, bare_name] if is_table else [name]
 
     def role_of(self, service: str) -> str:
         return self.services[service].role if service in self.services else "client"

@@ -11,6 +11,7 @@ difficulty is that no two runs write the same data, because IDs, times and count
     comparison.py         chooses a projection for each column, and compares two lists of changes
     names.py              names the places in which those lists differ
     table_names.py        matches the tables of a server with their names in messages
+    declarations.py       finds the names in `[expect]` that match nothing
     ignore_rules.py       leaves out what `expect.ignore` names
     queues_and_caches.py  tells which data is only a queue or a cache
     behavior.py           holds the reference runs, and decides which changes belong to a request

@@ -11,7 +11,7 @@ or if it is the name of a process (`process_names.py`).
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from enum import StrEnum
-from itertools import chain
+from itertools import chain, product
 
 from chaosctl.applications.records.changes import CALL_LABEL, Change
 from chaosctl.applications.records.trials import Answer, ReferenceRun, Trial
@@ -45,7 +45,7 @@ class ReferenceBehavior:
         """The trials so far. They serve only to learn which status values get replaced, and so mean "unfinished"."""
         self.restarts: dict[str, list[Change]] = {}
         """What each program writes when it starts."""
-        self._ignore = IgnoreRules(ignore)
+        self._ignore = IgnoreRules(ignore, warm_up)
         self._matters = [each.replace("[]", "") for each in matters]  # An array stands for its items too.
         self._scopes: dict[frozenset[str], tuple[int, RequestScope]] = {}
         self._views: dict[tuple[str, ...], ReferenceBehavior] = {}
@@ -128,7 +128,8 @@ class ReferenceBehavior:
         With `by_name`, the pattern "*" does not count, so the user must have been more specific.
         """
         patterns = set(self._matters) - {"*"} if by_name else self._matters
-        return any(covers(pattern, name) or pattern.startswith(f"{name}.") for pattern in patterns)
+        pairs = product(patterns, self.warm_up.spellings_of(name))
+        return any(covers(pattern, spelling) or pattern.startswith(f"{spelling}.") for pattern, spelling in pairs)
 
 
 class LeftOut(StrEnum):

@@ -2,10 +2,12 @@
 
 from collections.abc import Iterable, Sequence
 from fnmatch import fnmatchcase
+from itertools import product
 
 from msgspec.structs import replace
 
 from chaosctl.applications.records.changes import Change
+from chaosctl.applications.records.warm_up import WarmUp
 from chaosctl.applications.reference.differences import ENTRIES
 from chaosctl.services.experiment.application_model import covers
 
@@ -13,7 +15,8 @@ from chaosctl.services.experiment.application_model import covers
 class IgnoreRules:
     """The patterns of `expect.ignore`, such as "audit" or "*.updated_by"."""
 
-    def __init__(self, patterns: Sequence[str]) -> None:
+    def __init__(self, patterns: Sequence[str], warm_up: WarmUp) -> None:
+        self._warm_up = warm_up
         self.patterns = [each.replace("[]", "") for each in patterns]  # An array stands for its items too.
 
     def is_ignored(self, name: str) -> bool:
@@ -22,7 +25,7 @@ class IgnoreRules:
         # The "(entries)" cell has checksums over all paths of its column. So it is ignored if any of those paths is.
         if name.endswith(ENTRIES):
             return self._ignores_part_of(name.removesuffix(ENTRIES))
-        return any(covers(pattern, name) for pattern in self.patterns)
+        return any(covers(pattern, each) for pattern, each in product(self.patterns, self._warm_up.spellings_of(name)))
 
     def without_ignored(self, changes: Iterable[Change]) -> list[Change]:
         """Return the changes without ignored tables and cells, and without the updates that are then empty."""
@@ -42,9 +45,9 @@ class IgnoreRules:
         """Return whether a column such as "orders.doc" is ignored, or a path within it, such as "orders.doc.tags"."""
         if self.is_ignored(column):
             return True
-        for pattern in self.patterns:
+        for pattern, spelling in product(self.patterns, self._warm_up.spellings_of(column)):
             parts = pattern.split(".")
             for length in range(1, len(parts) + 1):
-                if fnmatchcase(column, ".".join(parts[:length])):
+                if fnmatchcase(spelling, ".".join(parts[:length])):
                     return True
         return False

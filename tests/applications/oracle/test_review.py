@@ -20,6 +20,7 @@ from tests.applications.oracle.recordings import (
     PAY,
     app,
     changed,
+    key,
     new,
     with_effects,
 )
@@ -340,3 +341,48 @@ def test_the_key_of_a_failed_request_names_what_it_has_left_and_what_is_missing(
     (finding,) = explore(app([audit(), ROOM]).fault([audit()], ERROR)).findings
     assert finding.keys == ["POST /pay, half done: audit, hotels.free"]
     assert [row[0] for row in finding.rows[1:]] == ["hotels.free", "audit, new rows"]
+
+
+@pytest.mark.parametrize(
+    ("expect", "expected"),
+    [
+        ({"matters": ["stock"]}, "fail"),
+        ({"matters": ["stock.count"]}, "fail"),
+        ({"matters": ["stockdb/stock"]}, "fail"),
+        ({"matters": ["db/stock"]}, "unknown"),
+        ({"ignore": ["stock"]}, "pass"),
+    ],
+)
+def test_a_bare_name_matches_on_every_server(expect, expected):
+    def rows(taken):
+        return [changed("stockdb/stock", count=(9, 9 - taken)), new("db/orders", total=5)]
+
+    run = app(rows(1), tables=["stockdb/stock", "db/stock", "db/orders"]).declaring().fault(rows(2))
+    assert verdict(run, **expect) == expected
+
+
+def test_a_key_with_a_slash_is_not_matched_by_its_end():
+    run = app([ROOM, key("eu/stock:{id}", None, 1)]).declaring().fault([ROOM])
+    assert (verdict(run, matters=["stock:*"]), verdict(run, matters=["eu/stock:*"])) == ("unknown", "fail")
+
+
+@pytest.mark.parametrize(
+    ("name", "nearest"),
+    [
+        ("hotles", "hotels"),
+        ("hotels.fre", "hotels.free"),
+        ("*.fre", None),
+        *((name, "") for name in ("hotels", "hot*", "refunds", "hotels.doc.tags", "*.doc", "bank")),
+    ],
+)
+def test_a_name_that_matters_and_matches_nothing_prevents_a_pass(name, nearest):
+    shop = app([ROOM], tables=["hotels", "refunds"], columns=["hotels.free", "hotels.doc", "refunds.amount"])
+    run = shop.declaring(name).fault([ROOM])
+    search, check = explore(run), Changes().judge(run.recording())
+    assert search.verdict == check.result == ("pass" if nearest == "" else "unknown")
+    assert not nearest or (f'"{nearest}"' in search.why and search.why == check.why)
+
+
+def test_an_ignored_name_that_matches_nothing_is_a_remark():
+    result = explore(app([ROOM]).fault([ROOM]), expect={"ignore": ["audit"]})
+    assert (result.verdict, ['"audit"' in remark for remark in result.remarks]) == ("pass", [True])

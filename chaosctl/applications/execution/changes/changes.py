@@ -106,11 +106,10 @@ class ChangeWatcher:
         return Flattener(self._own_ids, self._client.ids, self._start_s, self.unsettled_ids)
 
     def table_names(self) -> set[str]:
-        names: set[str] = set()
-        for server in self._servers.values():
-            if isinstance(server, SqlServer):
-                names.update(server.table_names())
-        return names
+        return {name for server in self._sql_servers() for name in server.table_names()}
+
+    def column_names(self) -> set[str]:
+        return {name for server in self._sql_servers() for name in server.column_names()}
 
     async def count_rows(self) -> Counter[str]:
         """Read the number of rows in each table, and of Redis keys with each name. Keys that expire do not count."""
@@ -127,6 +126,9 @@ class ChangeWatcher:
         for server in self._servers.values():
             times_s |= server.new_times_s(flattener)
         return times_s
+
+    def _sql_servers(self) -> list[SqlServer]:
+        return [server for server in self._servers.values() if isinstance(server, SqlServer)]
 
     async def _read_servers(self) -> None:
         self.error = ""

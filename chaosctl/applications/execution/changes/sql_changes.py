@@ -60,6 +60,10 @@ class SqlServer:
     def table_names(self) -> list[str]:
         return [self._prefix + table for table in self.rows.layouts]
 
+    def column_names(self) -> Iterator[str]:
+        for table, layout in self.rows.layouts.items():
+            yield from (f"{self._prefix}{table}.{column}" for column in layout.columns)
+
     def count_rows(self, _flattener: Flattener) -> Counter[str]:
         return Counter({self._prefix + table: count for table, count in self.rows.count_by_table().items()})
 

@@ -76,6 +76,7 @@ def describe_application(harness: Harness) -> None:
         for name, effect in application.experiment.expect.effects.items()
     }
     warm_up.tables = sorted(harness.watcher.table_names())
+    warm_up.columns = sorted(harness.watcher.column_names())
     warm_up.too_large = sorted(harness.watcher.too_large)
 
 
