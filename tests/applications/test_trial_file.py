@@ -139,8 +139,8 @@ def test_set_keeps_a_plain_value_as_written_if_its_key_takes_a_string(text):
     overrides = [f"system.environment.DEBUG={text}", "system.services.api.replicas=3"]
     application = load_file(SHOP, catalogue(), overrides)
     inherited = load(trial_file("a", str(SHOP), overrides, None), catalogue())
-    for api in (application.system.services["api"], inherited.system.services["api"]):
-        assert (api.environment["DEBUG"], api.replicas) == (text, 3)
+    for system in (application.system, inherited.system):
+        assert (system.environment["DEBUG"], system.services["api"].replicas) == (text, 3)
 
 
 def test_two_trials_cannot_have_one_name():

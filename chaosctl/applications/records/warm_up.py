@@ -242,6 +242,8 @@ class WarmUp(Record, kw_only=True):
     """The tables that chaosctl reads. If there are several SQL servers, each begins with its own, as in "db/orders"."""
     columns: list[str] = []
     """Their columns, such as "orders.total"."""
+    filled_columns: list[str] = []
+    """The columns that got a value other than NULL, 0 or "" during the warm-up, if only between two commits."""
     too_large: list[str] = []
     """The tables that are too large for chaosctl to read."""
     work_pause_s: float = 0.0

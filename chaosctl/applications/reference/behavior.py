@@ -18,10 +18,13 @@ from chaosctl.applications.records.trials import Answer, ReferenceRun, Trial
 from chaosctl.applications.records.warm_up import ProcessName, WarmUp
 from chaosctl.applications.reference.comparison import DataComparison, Kind, Series, kind_of, kinds_of
 from chaosctl.applications.reference.ignore_rules import IgnoreRules
+from chaosctl.applications.reference.names import is_inside, name_of
 from chaosctl.applications.reference.process_names import ProcessNames, proven_names
 from chaosctl.applications.reference.queues_and_caches import QueuesAndCaches
 from chaosctl.applications.reference.table_names import is_among
 from chaosctl.services.experiment.application_model import covers
+
+EMPTY_CELLS = (None, 0, "", "false")
 
 
 def is_like(answer: Answer, expected: Sequence[Answer]) -> bool:
@@ -122,14 +125,30 @@ class ReferenceBehavior:
     def without_ignored(self, changes: Iterable[Change]) -> list[Change]:
         return self._ignore.without_ignored(changes)
 
-    def matters(self, name: str, *, by_name: bool) -> bool:
+    def matters(self, name: str, *, apart_from: str = "") -> bool:
         """Return whether `expect.matters` covers a name, or lists a column or field inside it.
 
-        With `by_name`, the pattern "*" does not count, so the user must have been more specific.
+        The patterns that also cover `apart_from` do not count, so the user must have been more specific than that.
         """
-        patterns = set(self._matters) - {"*"} if by_name else self._matters
+        patterns = set(self._matters)
+        for pattern, wider in product(self._matters, self.warm_up.spellings_of(apart_from)):
+            if apart_from and covers(pattern, wider):
+                patterns.discard(pattern)
         pairs = product(patterns, self.warm_up.spellings_of(name))
         return any(covers(pattern, spelling) or pattern.startswith(f"{spelling}.") for pattern, spelling in pairs)
+
+    def is_only_for_faults(self, row: Change, path: str) -> bool:
+        """Return whether no request changes a column without a fault, as with `last_error` or a count of retries.
+
+        A new row may have it empty, such as NULL or 0. An amount that is frozen and released again does change.
+        """
+        if row.store != "table" or row.is_foreign or f"{row.table}.{path}" in self.warm_up.filled_columns:
+            return False
+        column = name_of(row, path)
+        for change in _changes_of(self.runs):
+            if change.table == row.table and any(is_inside(name, [column]) for name in _filled_names(change)):
+                return False
+        return True
 
 
 class LeftOut(StrEnum):
@@ -299,6 +318,13 @@ def _repeated_calls(run: ReferenceRun) -> Counter[tuple[str, object]]:
             counts[change.table, change.cells[CALL_LABEL]] += 1
     first_calls = Counter(counts.keys())
     return counts - first_calls
+
+
+def _filled_names(change: Change) -> Iterator[str]:
+    """Yield the columns that a change updates, or to which it gives a value that is not empty."""
+    for path, (old, new) in change.cells.items():
+        if old not in EMPTY_CELLS or new not in EMPTY_CELLS or path in change.passed:
+            yield name_of(change, path)
 
 
 def _changes_of(runs: Iterable[ReferenceRun]) -> Iterator[Change]:

@@ -1,4 +1,4 @@
-"""Does each name in `expect.matters` and `expect.ignore` match some data? A misspelt one would do nothing in silence."""
+"""Does each name in `expect.matters` and `expect.ignore` match some data? A misspelt one would be void."""
 
 from collections.abc import Iterable, Iterator, Sequence
 from fnmatch import fnmatchcase

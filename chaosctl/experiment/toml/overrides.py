@@ -55,13 +55,13 @@ def _parse_override(override: str, model: type[TableModel]) -> tuple[KeyPath, ob
 
 
 def _types_at(path: KeyPath, annotation: Any) -> Iterator[Any]:
-    """Yield the types that a value at this path may have. Lists are left out, because no plain value is one."""
+    """Yield the types of the plain values that this path may have."""
     for member in union_members(annotation):
         if get_origin(member) is Annotated:
             yield from _types_at(path, get_args(member)[0])
         elif path:
             yield from _types_at(path[1:], _type_below(member, path[0]))
-        elif get_origin(member) is not list:
+        elif get_origin(member) not in (list, dict):
             yield member
 
 

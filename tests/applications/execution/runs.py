@@ -49,16 +49,18 @@ def copy_example(name):
 
 
 def run_trial(application, fault, exit_code, *settings):
-    """Run one trial, which the default plan must have, and return the output on one line."""
+    """Run one trial, which the default plan must have, and return what its check says."""
     lines = [f'name = "{application}"', f'application = "{application}.toml"', f"set = {toml_text(list(settings))}"]
     lines += ["[[trials]]", *(f"{key} = {toml_text(value)}" for key, value in fault.items())]
     Path("trial.toml").write_text("\n".join(lines))
     process = run_chaosctl("run", "trial.toml")
     assert process.returncode == exit_code, process.stdout + process.stderr
 
-    reference, _ = judge_trials(read_run(Path("results", application, "latest").resolve()).recording, [])
+    run = read_run(Path("results", application, "latest").resolve())
+    reference, _ = judge_trials(run.recording, [])
     planned = [as_written(trial.fault) for trial in default_plan(reference.warm_up, reference.warm_up.requests)]
     for each in planned:
         each.get("when", {}).pop("with_id", None)
     assert fault in planned
-    return " ".join(process.stdout.split())
+    check = run.verdict.checks["changes"]
+    return " ".join([check.why, *(evidence.text for evidence in check.evidence)])

@@ -386,3 +386,25 @@ def test_a_name_that_matters_and_matches_nothing_prevents_a_pass(name, nearest):
 def test_an_ignored_name_that_matches_nothing_is_a_remark():
     result = explore(app([ROOM]).fault([ROOM]), expect={"ignore": ["audit"]})
     assert (result.verdict, ['"audit"' in remark for remark in result.remarks]) == ("pass", [True])
+
+
+def booking(**columns):
+    return new("trips", **{"state": "booked", "retries": 0, "is_slow": False, "note": None, "price": 5} | columns)
+
+
+@pytest.mark.parametrize("columns", [{"note": "timeout"}, {"retries": 2}, {"is_slow": True}], ids=str)
+def test_a_column_that_only_a_fault_changes_fails_only_by_its_own_name(columns):
+    (column,) = columns
+    run = app([booking()]).fault([booking(**columns)])
+    assert [verdict(run, matters=[name]) for name in ("*", "trips", f"trips.{column}")] == [
+        "unknown",
+        "unknown",
+        "fail",
+    ]
+    assert verdict(run, matters=["trips"], ignore=[f"trips.{column}"]) == "pass"
+    assert verdict(app([booking()]).fault([booking(**columns, price=10)]), matters=["trips"]) == "fail"
+
+
+def test_an_amount_that_is_frozen_and_released_without_a_fault_fails_with_its_table():
+    paid, stuck = (changed("wallets", free=(9, 4), frozen=(0, amount)) for amount in (0, 5))
+    assert verdict(app([paid], filled_columns=["wallets.frozen"]).fault([stuck]), matters=["wallets"]) == "fail"

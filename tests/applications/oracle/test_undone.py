@@ -81,7 +81,7 @@ LEFT_BY_AN_ABORT = {
 @pytest.mark.parametrize("name", LEFT_BY_AN_ABORT)
 def test_an_abort_is_judged_alike_with_and_without_a_retry_that_is_done(name):
     usual, left, verdict = LEFT_BY_AN_ABORT[name]
-    run = saga(usual).twice(usual * 2)
+    run = saga(usual, filled_columns=["hotels.free", "wallets.frozen"]).twice(usual * 2)
     assert run.fault(left, ERROR).verdict() == verdict
     assert run.fault(left + usual, ERROR, OK).verdict() == verdict
     assert run.fault(left, OK).verdict() != "pass"
@@ -117,7 +117,7 @@ def test_the_state_may_be_in_an_old_row_that_a_retry_takes_up_again():
     retried = run.fault([cart("paid", "failed", "paying", error=(None, "timed out")), ROOM], ERROR, OK)
     assert retried.declaring("carts.status", "hotels").judgement().symptom.choices == [["carts.error"]]
     assert retried.fault([cart("failed")], ERROR).verdict() == "pass"
-    assert run.fault([cart("failed", credit=(50, 0))], ERROR).verdict() == "not undone: carts"
+    assert run.fault([cart("failed", credit=(50, 0))], ERROR).verdict() == "not undone?: carts"
     assert run.fault([cart("paying")], ERROR).judgement().fate == "neither"
 
 

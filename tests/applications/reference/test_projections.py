@@ -29,7 +29,7 @@ def verdict(usual, found):
     def changes(pair):
         return redactor.redact([changed("t", count=(1, 2), a=pair)])
 
-    return app(lambda number: changes(usual(number))).fault(changes(found)).verdict()
+    return app(lambda number: changes(usual(number))).declaring("t.*").fault(changes(found)).verdict()
 
 
 @pytest.mark.rows(quick=7)

@@ -45,6 +45,8 @@ class ChangeWatcher:
         """The tables that are too large to be read."""
         self.hidden: set[str] = set()
         """The tables that the login may not see."""
+        self.filled_columns: set[str] = set()
+        """The columns to which any reading during a request has seen a value written."""
         self.unsettled_ids: set[str] = set()
         """The IDs of the earlier requests whose work may still come."""
         self.stages = Stages(client, self._read_server)
@@ -154,8 +156,10 @@ class ChangeWatcher:
                     self.hidden.update(reading.hidden)
                     server.rows.update(reading)
                     # While a request is under test, keep each version of its rows, to see states such as "trying".
-                    rows = islice(server.rows.changed(), MAX_CHANGES) if self._own_ids else ()
+                    rows = list(islice(server.rows.changed(), MAX_CHANGES)) if self._own_ids else []
                     self.stages.add((server.row_name(table, new), new) for table, _old, new in rows if new)
+                    if isinstance(server, SqlServer):
+                        self.filled_columns.update(server.filled_columns(rows))
                     break
         return result.error
 

@@ -64,6 +64,13 @@ class SqlServer:
         for table, layout in self.rows.layouts.items():
             yield from (f"{self._prefix}{table}.{column}" for column in layout.columns)
 
+    def filled_columns(self, rows: list[ChangedRow]) -> Iterator[str]:
+        """Yield the columns that these changes have given a value other than NULL, 0 or ""."""
+        for table, old, new in rows:
+            for column, value in (new or {}).items():
+                if value and value != (old or {}).get(column):
+                    yield f"{self._prefix}{table}.{column}"
+
     def count_rows(self, _flattener: Flattener) -> Counter[str]:
         return Counter({self._prefix + table: count for table, count in self.rows.count_by_table().items()})
 

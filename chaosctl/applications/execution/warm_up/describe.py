@@ -77,6 +77,7 @@ def describe_application(harness: Harness) -> None:
     }
     warm_up.tables = sorted(harness.watcher.table_names())
     warm_up.columns = sorted(harness.watcher.column_names())
+    warm_up.filled_columns = sorted(harness.watcher.filled_columns)
     warm_up.too_large = sorted(harness.watcher.too_large)
 
 

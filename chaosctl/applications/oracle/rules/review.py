@@ -10,14 +10,14 @@ is right, so the user is asked about it. If a payment is doubled too, that diffe
 
 from collections import Counter
 from collections.abc import Iterable
-from functools import partial
 from typing import NamedTuple
 
 from chaosctl.applications.oracle.rules import invariants
 from chaosctl.applications.oracle.rules.anomalies import TrialAnomaly
 from chaosctl.applications.oracle.rules.endings import Ending, EndingDiff, TrialAnalysis
+from chaosctl.applications.reference.behavior import ReferenceBehavior
 from chaosctl.applications.reference.comparison import Mismatch, tables_of
-from chaosctl.applications.reference.names import differing_names, is_inside, outermost, rows_that_differ_in
+from chaosctl.applications.reference.names import differing_names, is_inside, name_of, outermost, rows_that_differ_in
 
 
 class Review(NamedTuple):
@@ -46,6 +46,14 @@ def find_review(anomaly: TrialAnomaly, analysis: TrialAnalysis) -> Review | None
     # Chance often explains a weak anomaly, so it fails only in data that the user has declared by name.
     names = _undeclared(anomaly.names(analysis.comparison), anomaly.rows, analysis, by_name=anomaly.type.is_weak)
     return Review(anomaly, [names]) if names else None
+
+
+def columns_for_faults(rows: Mismatch, reference: ReferenceBehavior) -> dict[str, str]:
+    """Return the columns of these rows that no request changes without a fault, each with its table."""
+    tables = {}
+    for row in rows.changes:
+        tables |= {name_of(row, path): row.table for path in row.cells if reference.is_only_for_faults(row, path)}
+    return tables
 
 
 class _Explanation(NamedTuple):
@@ -154,12 +162,19 @@ def _undeclared(names: Iterable[str], rows: Mismatch, analysis: TrialAnalysis, *
     """Return the names that are neither declared nor ignored already.
 
     A table counts as declared if one of its differing rows has a declared cell. With `by_name`, `matters = ["*"]`
-    declares nothing.
+    declares nothing. A column that only a fault changes is not declared with its table, but only by its own name.
     """
-    matters = partial(analysis.reference.matters, by_name=by_name)
+    reference = analysis.reference
+    widest = "*" if by_name else ""
     must_fail: set[str] = set()
     for row in rows.changes:
-        cells = [f"{row.table}.{path}".replace("[]", "") for path in row.cells]
-        must_fail.update(cell for cell in (row.table, *cells) if row.store == "effect" or matters(cell))
-    open_names = [name for name in names if not (matters(name) or analysis.reference.is_ignored(name))]
-    return [name for name in open_names if not any(is_inside(cell, [name]) for cell in must_fail)]
+        cells = [row.table, *(f"{row.table}.{path}".replace("[]", "") for path in row.cells)]
+        must_fail.update(cell for cell in cells if row.store == "effect" or reference.matters(cell, apart_from=widest))
+    for_faults = columns_for_faults(rows, reference)
+
+    def is_declared(name: str) -> bool:
+        if name in for_faults:
+            return reference.matters(name, apart_from=for_faults[name])
+        return reference.matters(name, apart_from=widest) or any(is_inside(cell, [name]) for cell in must_fail)
+
+    return [name for name in names if not (is_declared(name) or reference.is_ignored(name))]
