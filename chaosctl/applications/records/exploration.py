@@ -96,6 +96,8 @@ class Statement(msgspec.Struct):
     """Its SQL without values, or else its label."""
     note: str
     """What became of it."""
+    rank: int
+    """The lower it is, the more the message tells. A short report shows only the first few."""
 
 
 class LoggedTrace(StackTrace, frozen=True):
@@ -110,6 +112,8 @@ class Finding(msgspec.Struct, kw_only=True):
 
     title: str
     verdict: Literal["fail", "unknown"]
+    kind: str
+    """What went wrong in a word or two, such as "doubled", or "to review"."""
     cause: str
     keys: list[str]
     """The keys of `[expect.accept]` that accept all its trials: one for each request and kind of symptom."""

@@ -5,6 +5,7 @@ from fnmatch import fnmatchcase
 from itertools import accumulate, chain
 
 from chaosctl.applications.records.changes import Change
+from chaosctl.applications.records.trials import ReferenceRun, Trial
 from chaosctl.applications.reference.behavior import ReferenceBehavior
 from chaosctl.experiment.suggestions import similar_name, suggestion
 from chaosctl.services.experiment.application_model import covers
@@ -45,7 +46,7 @@ def _is_table(name: str, reference: ReferenceBehavior) -> bool:
 
 def _all_changes(reference: ReferenceBehavior) -> Iterator[Change]:
     trials = reference.trials
-    runs = [*reference.runs, *trials, *filter(None, (trial.later_run for trial in trials))]
+    runs: list[ReferenceRun | Trial] = [*reference.runs, *trials, *filter(None, (trial.later_run for trial in trials))]
     return chain(reference.warm_up.idle_changes, *(run.changes for run in runs))
 
 

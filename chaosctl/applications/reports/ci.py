@@ -1,4 +1,4 @@
-"""The exploration of an application for CI: JUnit's test cases, GitHub's annotations, and its summary."""
+"""The exploration of an application for CI: JUnit's test cases, and GitHub's annotations."""
 
 from collections.abc import Iterator
 from contextlib import suppress
@@ -11,10 +11,8 @@ from chaosctl.applications.records.exploration import ApplicationExploration, Fi
 from chaosctl.applications.records.trials import StackFrame
 from chaosctl.applications.reports import findings_text
 from chaosctl.reports.ci.github import format_annotation
-from chaosctl.reports.wording.symbols import UNICODE
 from chaosctl.support.text import printable
 
-SUMMARY_COLUMNS = 110
 MAX_SOURCE_CHARS = 1 << 20
 
 
@@ -71,13 +69,6 @@ def _has_code(path: Path, frame: StackFrame) -> bool:
     with path.open(encoding="utf-8") as source:
         lines = source.read(MAX_SOURCE_CHARS).split("\n")[frame.line - 1 : frame.line]
     return bool(frame.code) and any(line.strip().startswith(frame.code) for line in lines)
-
-
-def markdown(exploration: ApplicationExploration, folder: Path) -> str:
-    """Return the report of the terminal as a block of code, in which untrusted text has no effect."""
-    lines = findings_text.render(exploration, folder, UNICODE, SUMMARY_COLUMNS).splitlines()
-    title = f"### chaosctl explore: {exploration.verdict}, with {count_text(len(exploration.findings), 'finding')}"
-    return "\n".join([title, "", *(f"    {line}" for line in lines), ""])
 
 
 def _request_case(exploration: ApplicationExploration, request: TriedRequest) -> Element:

@@ -9,9 +9,11 @@ import msgspec
 
 from chaosctl.applications.records.exploration import ApplicationExploration, read_exploration
 from chaosctl.applications.reports import ci, findings_text
-from chaosctl.reports.html.page import render_template_file, tone_of
+from chaosctl.applications.reports.screen import exploration_screen
+from chaosctl.reports.ci.markdown import CODE_COLUMNS, code_block, folded, screen_markdown
+from chaosctl.reports.html.page import render_template_file
 from chaosctl.reports.html.sequence import figure_of_request
-from chaosctl.reports.searches import VerdictLine
+from chaosctl.reports.screen.blocks import Screen
 from chaosctl.reports.wording.symbols import UNICODE, Symbols
 
 TEMPLATE = Path(__file__).with_name("findings.html.j2")
@@ -26,34 +28,34 @@ class ExplorationResult:
         self._exploration = exploration
         self._folder = folder
         self.exit_code = exploration.exit_code
-        self.why = exploration.why
+        self.verdict: str = exploration.verdict
 
     @classmethod
     def read(cls, folder: Path) -> Self | None:
         exploration = read_exploration(folder)
         return None if exploration is None else cls(exploration, folder)
 
-    def headline(self) -> VerdictLine:
-        return findings_text.headline(self._exploration, UNICODE)
+    def screen(self) -> Screen:
+        return exploration_screen(self._exploration, self._folder)
 
-    def text(self, symbols: Symbols, width: int, *, show_all: bool) -> str:
+    def details(self, symbols: Symbols, width: int, *, show_all: bool) -> str:
         return findings_text.render(self._exploration, self._folder, symbols, width, show_all=show_all)
 
     def as_json(self) -> dict[str, object]:
         return dict(msgspec.to_builtins(self._exploration))
 
     def markdown(self) -> str:
-        return ci.markdown(self._exploration, self._folder)
+        details = self.details(UNICODE, CODE_COLUMNS, show_all=False).strip("\n")
+        return f"{screen_markdown(self.screen())}\n{folded('Details', code_block(details))}"
 
     def html(self) -> str:
         """Return a page with a diagram for each finding."""
         exploration = self._exploration
-        headline = self.headline()
+        screen = self.screen()
         return render_template_file(
             TEMPLATE,
-            title=f"exploration: {headline}",
-            headline=headline,
-            tone=tone_of(exploration.verdict, exploration.exit_code),
+            title=f"{screen.headline.label}: {screen.headline.name}",
+            screen=screen,
             exploration=exploration,
             diagrams=[figure_of_request(finding.flow_in(self._folder)) for finding in exploration.findings],
             text=findings_text,

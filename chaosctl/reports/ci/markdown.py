@@ -37,7 +37,7 @@ def render(run: StoredRun) -> str:
     headline = screen.headline._replace(name=distinct_name(screen.headline.name, run.folder))
     details = io.StringIO()
     print_details(run, Console(file=details, width=CODE_COLUMNS, color_system=None, highlight=False, emoji=False))
-    folded_details = folded("Details", _code_block(details.getvalue().strip("\n")))
+    folded_details = folded("Details", code_block(details.getvalue().strip("\n")))
     return f"{screen_markdown(replace(screen, headline=headline))}\n{folded_details}"
 
 
@@ -48,7 +48,7 @@ def screen_markdown(screen: Screen) -> str:
     _first_block, _, other_blocks = screen_text(screen, is_whole=True).partition("\n\n")
     blocks = [heading, escape(", ".join(subject)), f"**{escape(screen.answer)}**" if screen.answer else ""]
     if other_blocks:
-        blocks.append(_code_block(other_blocks))
+        blocks.append(code_block(other_blocks))
     return join_nonempty("\n\n", *blocks) + "\n"
 
 
@@ -68,6 +68,6 @@ def escape(text: str) -> str:
     return _MARKUP_CHARACTER.sub(r"\\\1", text)
 
 
-def _code_block(text: str) -> str:
+def code_block(text: str) -> str:
     """Fence a text. Three backticks in it are spaced out, because they would end the block early."""
     return f"```text\n{text.replace('```', '` ` `')}\n```"

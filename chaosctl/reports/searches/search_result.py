@@ -9,14 +9,13 @@ from typing import TYPE_CHECKING, Protocol, cast
 
 from chaosctl.recording.files.digests import read_digests
 from chaosctl.recording.files.stored_run import require_intact
+from chaosctl.reports.screen.blocks import Screen
 from chaosctl.reports.wording.symbols import Symbols
 from chaosctl.support.extensions import RESULT_KINDS
 from chaosctl.support.registry import load
 
 if TYPE_CHECKING:
     from xml.etree.ElementTree import Element
-
-    from chaosctl.reports.searches import VerdictLine
 
 
 class SearchResult(Protocol):
@@ -25,11 +24,12 @@ class SearchResult(Protocol):
     command: str
     """The command that has made it, such as "explore"."""
     exit_code: int
-    why: str
+    verdict: str
 
-    def headline(self) -> "VerdictLine": ...
+    def screen(self) -> Screen: ...
 
-    def text(self, symbols: Symbols, width: int, *, show_all: bool) -> str: ...
+    def details(self, symbols: Symbols, width: int, *, show_all: bool) -> str:
+        """Return what the whole report has below the screen."""
 
     def as_json(self) -> dict[str, object]: ...
 

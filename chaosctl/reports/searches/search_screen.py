@@ -18,18 +18,22 @@ from chaosctl.support.text import plural, printable, shell_argument
 
 
 def headline_of_search(document: SweepDocument | VerifyDocument, passed: str, failed: str) -> Headline:
+    result, label = search_label(document["exit_code"], document["expected"], passed, failed)
+    return Headline(result, label, printable(document["experiment"]), list(map(printable, document["subject"])))
+
+
+def search_label(exit_code: int, expected: str, passed: str, failed: str) -> tuple[Verdict | None, str]:
     """Return the verdict, which follows the exit code. `passed` and `failed` are its labels if a pass is expected."""
-    expects_pass = document["expected"] == Verdict.PASS
+    if exit_code == ExitCode.PASSED and expected == Verdict.UNKNOWN:
+        return Verdict.PASS, "UNKNOWN AS EXPECTED"
+    expects_pass = expected == Verdict.PASS
     by_exit_code: dict[int, tuple[Verdict | None, str]] = {
         ExitCode.PASSED: (Verdict.PASS, passed if expects_pass else "FAILED AS EXPECTED"),
         ExitCode.REGRESSED: (Verdict.FAIL, failed if expects_pass else "NOT AS EXPECTED"),
         ExitCode.UNKNOWN: (Verdict.UNKNOWN, "UNKNOWN"),
         ExitCode.INTERRUPTED: (None, "INTERRUPTED"),
     }
-    result, label = by_exit_code.get(document["exit_code"], (None, "RUN ERROR"))
-    if result is Verdict.PASS and document["expected"] == Verdict.UNKNOWN:
-        label = "UNKNOWN AS EXPECTED"
-    return Headline(result, label, printable(document["experiment"]), list(map(printable, document["subject"])))
+    return by_exit_code.get(exit_code, (None, "RUN ERROR"))
 
 
 def kept_run(folder: Path, recorded_path: str) -> StoredRun | None:

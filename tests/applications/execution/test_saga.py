@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from chaosctl.recording.files.stored_run import read_run
 from chaosctl.support.errors import ExitCode
 from tests.applications.execution.runs import require, run_chaosctl
 from tests.services.requests.experiments import EXAMPLES
@@ -27,14 +28,14 @@ when = { from = "hotels", to = "trips", message = "answer to POST /book" }
 
 
 def run_saga(name, trials):
-    """Return the exit code, and the report in one line."""
+    """Return the exit code, and what the check of the trials says."""
     require("postgresql")
     for source in (EXAMPLES / "saga").glob("*.*"):
         text = source.read_text().replace('"python3"', json.dumps(sys.executable))
         Path(source.name).write_text(text)
     Path("trials.toml").write_text(f'name = "trials"\napplication = "{name}.toml"\n{trials}')
     process = run_chaosctl("run", "trials.toml")
-    return process.returncode, " ".join(process.stdout.split())
+    return process.returncode, read_run(Path("results/trials/latest").resolve()).verdict.checks["changes"].why
 
 
 def test_a_forgotten_compensation_fails():

@@ -138,7 +138,7 @@ def test_an_ending_between_once_and_twice_is_shown_beside_both():
 
 
 def test_an_acknowledged_loss_comes_before_requests_that_failed():
-    run = SHOP.fault([ORDER], ERROR).race([*ALL, ORDER], ERROR, OK).fault([ORDER, PAYMENT])
+    run = SHOP.fault([ORDER], ERROR).race([*ALL, ORDER], ERROR, OK).fault([ORDER, AUDIT])
     result = explore(run, again=run)
     assert result.why.startswith(LOST)
     assert [finding.title.startswith(NOT_ATOMIC) for finding in result.findings] == [False, True, True]

@@ -8,7 +8,7 @@ from functools import partial
 import pytest
 
 from chaosctl.applications.oracle.run_check import Changes
-from chaosctl.applications.records.trials import Answer, ReferenceRun
+from chaosctl.applications.records.trials import Answer, Outage, ReferenceRun
 from chaosctl.applications.reports.findings_text import lines_to_copy, sections
 from tests.applications.oracle.judging import explore
 from tests.applications.oracle.recordings import (
@@ -408,3 +408,28 @@ def test_a_column_that_only_a_fault_changes_fails_only_by_its_own_name(columns):
 def test_an_amount_that_is_frozen_and_released_without_a_fault_fails_with_its_table():
     paid, stuck = (changed("wallets", free=(9, 4), frozen=(0, amount)) for amount in (0, 5))
     assert verdict(app([paid], filled_columns=["wallets.frozen"]).fault([stuck]), matters=["wallets"]) == "fail"
+
+
+def purchase(taken=1, mails=1, **columns):
+    return [changed("stock", count=(9, 9 - taken)), booking(**columns), *[new("mails", kind="thanks")] * mails]
+
+
+STUCK = Outage(what="500", did_restart_help=True, is_proven=True)
+
+
+def test_an_amount_leads_then_other_work_then_what_is_stuck_and_then_the_rest():
+    run = app(purchase()).fault(purchase(note="timeout")).fault(purchase(), outage=STUCK)
+    run = run.fault(purchase(mails=2)).fault(purchase(taken=2))
+    failures = explore(run, again=run, expect={"matters": ["*", "trips.note"]}).findings
+    assert [(each.verdict, each.subjects) for each in failures] == [
+        ("fail", subjects) for subjects in (["stock"], ["mails"], [], ["trips"])
+    ]
+    stuck, *questions = explore(run, expect={"matters": []}).findings
+    assert (stuck.verdict, [each.ignore for each in questions]) == (
+        "fail",
+        [["stock.count"], ["mails"], ["trips.note"]],
+    )
+
+
+def test_a_stuck_program_does_not_hide_an_amount_that_the_same_trial_has_doubled():
+    assert app(purchase()).fault(purchase(taken=2), outage=STUCK).verdict() == "doubled: stock"

@@ -79,9 +79,8 @@ def test_a_search_that_is_frozen_killed_and_resumed_finds_the_same():
 
 def test_the_printed_command_goes_on_after_torn_lines_unless_something_has_changed():
     write_till()
-    report = chaosctl("explore", "till.toml", "--workers=1", "--only=pay", "--limit=2", COLUMNS="200").stdout
-    assert "trials did not run, because --limit was reached" in report
-    _, *command = shlex.split(report.partition("Resume with: ")[2].splitlines()[0])
+    process = chaosctl("explore", "till.toml", "--workers=1", "--only=pay", "--limit=2", "--json")
+    _, *command = shlex.split(json.loads(process.stdout)["resume_command"])
     finished = finished_trials()
 
     def refusal(*arguments):

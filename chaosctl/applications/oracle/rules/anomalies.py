@@ -9,6 +9,7 @@ and the ending NO_FAULT. In its `rows`, the change "+2" is *surplus*, and the ch
 
 from collections.abc import Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass
+from enum import IntEnum, auto
 from typing import Literal, NamedTuple
 
 from chaosctl.applications.oracle.rules.endings import Ending, EndingDiff
@@ -18,8 +19,6 @@ from chaosctl.applications.reference.names import differing_names, name_of
 
 SymptomKind = Literal[
     "harms others",  # Rows of earlier requests have changed.
-    "stuck",
-    "in doubt",  # A two-phase commit stays prepared.
     "race",
     "doubled",
     "lost",
@@ -28,9 +27,11 @@ SymptomKind = Literal[
     "unfinished",
     "scenario fails",
     "half done",
+    "stuck",
+    "in doubt",  # A two-phase commit stays prepared.
+    "hangs",
     "deadlock",
     "refused",
-    "hangs",
     "touches others",  # Like "harms others", but a timer or a restart may have done it on purpose.
     "repeats a part",
     # The rest may be intended, so the user is asked.
@@ -39,6 +40,18 @@ SymptomKind = Literal[
     "succeeds twice",
 ]
 """What can go wrong, the worst first. Work is "half done" and not "lost" if its attempt got no success."""
+
+
+class Severity(IntEnum):
+    """How much harm a symptom does, the worst first."""
+
+    AMOUNT = auto()
+    """An amount, such as money or stock, is lost, doubled or held."""
+    WORK = auto()
+    """Other work is lost, doubled or wrong, such as a row or a mail."""
+    STUCK = auto()
+    OTHER = auto()
+
 
 ANSWERS = "answers"
 """Stands among the `subjects` of an anomaly in place of a table, if what is wrong is the answers to the client."""

@@ -23,11 +23,12 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from chaosctl.applications.oracle.rules import invariants
-from chaosctl.applications.oracle.rules.anomalies import SymptomKind, TrialAnomaly
+from chaosctl.applications.oracle.rules.anomalies import Severity, SymptomKind, TrialAnomaly
 from chaosctl.applications.oracle.rules.deviations import Deviation, deviations_of, wrong_values_at
 from chaosctl.applications.oracle.rules.endings import Ending, TrialAnalysis
 from chaosctl.applications.oracle.rules.harm import DataHarm, harm_of
-from chaosctl.applications.oracle.rules.partial_work import Between, endings_around
+from chaosctl.applications.oracle.rules.partial_work import Between, endings_around, has_amount
+from chaosctl.applications.oracle.rules.review import columns_for_faults
 from chaosctl.applications.records.trials import Trial
 from chaosctl.applications.reference.comparison import tables_of
 
@@ -37,6 +38,7 @@ class Diagnosis(NamedTuple):
 
     anomaly: TrialAnomaly
     kind: SymptomKind
+    severity: Severity
     harm: DataHarm | None
     """None if this is not about the request's own data."""
     subjects: list[str]
@@ -82,6 +84,7 @@ def diagnose(anomaly: TrialAnomaly, analysis: TrialAnalysis, choices: Sequence[l
     return Diagnosis(
         anomaly=anomaly,
         kind=_refined_kind(kind, harm, analysis),
+        severity=_severity(anomaly, deviations, analysis),
         harm=harm,
         subjects=list(anomaly.subjects) or sorted(tables_of(anomaly.rows.changes)),
         deviations=deviations,
@@ -127,6 +130,27 @@ def _refined_kind(kind: SymptomKind, harm: DataHarm | None, analysis: TrialAnaly
     if harm is DataHarm.DOUBLED:
         return "doubled"
     return kind
+
+
+def _severity(anomaly: TrialAnomaly, deviations: list[Deviation], analysis: TrialAnalysis) -> Severity:
+    """Return how bad an anomaly is, by what differs. A column that only a fault changes is taken for bookkeeping."""
+    if anomaly.type.kind in ("stuck", "in doubt", "hangs"):
+        return Severity.STUCK
+    bookkeeping = columns_for_faults(anomaly.rows, analysis.reference)
+    in_work = [each for each in deviations if each.column not in bookkeeping]
+    if any(_is_about_amount(each, analysis) for each in in_work):
+        return Severity.AMOUNT
+    if anomaly.type.question or anomaly.type.is_weak:
+        return Severity.OTHER
+    return Severity.WORK if in_work or anomaly.type.kind in ("race", "scenario fails") else Severity.OTHER
+
+
+def _is_about_amount(deviation: Deviation, analysis: TrialAnalysis) -> bool:
+    """Return whether a number has moved by the wrong step, or whole rows with an amount are missing or extra."""
+    rows = deviation.rows.changes
+    if deviation.path:
+        return any(row.verb == "changed" and row.delta_at(deviation.path) for row in rows)
+    return any(has_amount(row, analysis.comparison) for row in rows)
 
 
 # How certain it is.

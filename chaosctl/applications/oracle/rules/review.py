@@ -50,7 +50,7 @@ def find_review(anomaly: TrialAnomaly, analysis: TrialAnalysis) -> Review | None
 
 def columns_for_faults(rows: Mismatch, reference: ReferenceBehavior) -> dict[str, str]:
     """Return the columns of these rows that no request changes without a fault, each with its table."""
-    tables = {}
+    tables: dict[str, str] = {}
     for row in rows.changes:
         tables |= {name_of(row, path): row.table for path in row.cells if reference.is_only_for_faults(row, path)}
     return tables

@@ -52,18 +52,18 @@ def findings_of(
     originals = [each for each in in_plan if not each.symptom.is_to_review]
     suspects = without_accepted(_after_repetitions(originals, repetitions))
     groups = join_aborts(group_by_cause(suspects))
-    findings = [_finding(cause, group, repetitions, search) for cause, group in groups.items()]
+    findings = [(_finding(cause, group, repetitions, search), group) for cause, group in groups.items()]
 
     # For a difference to review we keep both the original and its repetition, because each may show other columns,
     # and the user must see them all.
     to_review = without_accepted(each for each in in_plan if each.symptom.is_to_review)
-    reviews = [_review(group, search, expect) for group in group_reviews(repetitions.to_review + to_review)]
-
-    if reviews:
-        for finding in findings:
-            if finding.question:
-                finding.details.append(IGNORE_FIRST)
-    return sorted(findings + reviews, key=_urgency), accepted
+    review_groups = group_reviews(repetitions.to_review + to_review)
+    reviews = [(_review(group, search, expect), group.suspects[:1]) for group in review_groups]
+    for finding, _group in findings:
+        if reviews and finding.question:
+            finding.details.append(IGNORE_FIRST)
+    worst_first = sorted(findings + reviews, key=lambda each: _urgency(each[0], each[1], repetitions))
+    return [finding for finding, _group in worst_first], accepted
 
 
 def _suspects(runs: Iterable[JudgedSearchRun], accept: Collection[str]) -> list[Suspect]:
@@ -159,6 +159,7 @@ def _finding(cause: Cause, group: list[Suspect], repetitions: _Repetitions, sear
     return Finding(
         title=symptom.title,
         verdict="fail" if is_confirmed and symptom.is_proven else "unknown",
+        kind=symptom.kind,
         cause=str(cause),
         keys=keys_of(group),
         question=symptom.question,
@@ -185,6 +186,7 @@ def _review(group: ReviewGroup, search: Search, expect: ApplicationExpect) -> Fi
     shows_all_columns = all(each.key.subjects <= first.key.subjects for each in group.suspects)
     return replace(
         _finding(Cause("to review", frozenset(group.ignore)), [shown], _Repetitions(), search),
+        kind="to review",
         keys=keys_of(group.suspects) if shows_all_columns else [],
         question=f"Does the difference in {', '.join(group.ignore)} matter?",
         ignore=[*expect.ignore, *group.ignore],
@@ -194,10 +196,14 @@ def _review(group: ReviewGroup, search: Search, expect: ApplicationExpect) -> Fi
     )
 
 
-def _urgency(finding: Finding) -> tuple[bool, bool, bool]:
-    """Return a key that sorts failures first and questions last. Differences to review lead the questions."""
-    is_review = bool(finding.ignore)
-    return finding.verdict != "fail", bool(finding.question), not is_review
+def _urgency(finding: Finding, group: list[Suspect], repetitions: _Repetitions) -> tuple[int, ...]:
+    """Return a key that sorts failures first, then the worse harm, and then what is more certain.
+
+    Of equal harm, what has reproduced comes first, and questions last. Differences to review lead the questions.
+    """
+    severity = min(suspect.symptom.severity for suspect in group)
+    has_reproduced = any(suspect.name in repetitions.wrong_again for suspect in group)
+    return finding.verdict != "fail", severity, bool(finding.question), not finding.ignore, not has_reproduced
 
 
 def _needs_no_repetition(symptom: Symptom, search: Search) -> bool:

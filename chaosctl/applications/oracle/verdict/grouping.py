@@ -110,6 +110,7 @@ def rank_of(suspect: Suspect) -> tuple[object, ...]:
     kind_by_harm = "half done" if symptom.harm is DataHarm.NOT_ATOMIC else symptom.kind
     return (
         not symptom.is_proven,
+        symptom.severity,
         worst_first.index(kind_by_harm),
         worst_first.index(symptom.kind),
         -len(symptom.subjects),

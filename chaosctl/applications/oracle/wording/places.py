@@ -58,10 +58,8 @@ def with_places(finding: Finding, recording: Recording, recordings: Sequence[Rec
         calls = _without_startup(calls, expected)
 
     commits = _Commits(calls, expected, trial)
-    sent = [
-        Statement(hop.sender, hop.receiver, hop.sql or hop.label, commits.note(hop))
-        for hop in _calls_to_show(calls, trial)
-    ]
+    ranks = _calls_to_show(calls, trial)
+    sent = [_statement(calls[position], commits, ranks[position]) for position in sorted(ranks)]
     unsent = list(_unsent(calls, expected, finding.subjects, recording))
     return replace(
         finding,
@@ -69,6 +67,10 @@ def with_places(finding: Finding, recording: Recording, recordings: Sequence[Rec
         commits=commits.sentence(has_retry=len(trial.answers) > 1),
         stacks=stacks_of(trial, trial_names=finding.faults, recordings=recordings),
     )
+
+
+def _statement(hop: Hop, commits: "_Commits", rank: int) -> Statement:
+    return Statement(hop.sender, hop.receiver, hop.sql or hop.label, commits.note(hop), rank)
 
 
 def _expected_messages(trial: Trial, recording: Recording) -> list[UsualMessage]:
@@ -95,10 +97,10 @@ def _without_startup(calls: list[Hop], expected: list[UsualMessage]) -> list[Hop
 # Statements.
 
 
-def _calls_to_show(calls: list[Hop], trial: Trial) -> list[Hop]:
-    """Return the message that the fault hit, and the most relevant ones near it, in their order and without repeats."""
+def _calls_to_show(calls: list[Hop], trial: Trial) -> dict[int, int]:
+    """Return the position and the rank of the call that the fault hit, and of the most relevant other ones near it."""
     if not calls:
-        return []
+        return {}
     hit = next((position for position, hop in enumerate(calls) if hop.is_hit), 0)
     relevance_at: dict[int, _Relevance] = {}
     seen = set()
@@ -112,7 +114,7 @@ def _calls_to_show(calls: list[Hop], trial: Trial) -> list[Hop]:
     if isinstance(trial.fault, RaceTrial) and _is_hit_itself(calls[hit]):
         relevance_at |= dict.fromkeys(_racing_reads(calls, hit), _Relevance.HIGHEST)
     best_first = sorted(relevance_at, key=lambda position: (relevance_at[position], abs(position - hit)))
-    return [calls[position] for position in sorted(best_first[:MAX_STATEMENTS])]
+    return {position: rank for rank, position in enumerate(best_first[:MAX_STATEMENTS])}
 
 
 def _relevance(hop: Hop) -> _Relevance | None:
@@ -177,7 +179,7 @@ def _unsent(
             # Different statements may share a label such as "UPDATE orders". We quote SQL only if there is just one.
             statements = list(_sql_by_label(recording).get(message.label, ()))
             text = statements[0] if len(statements) == 1 else message.label
-            yield Statement(message.source, message.dest, text, "never sent")
+            yield Statement(message.source, message.dest, text, "never sent", rank=1)
 
 
 @cached_per_recording

@@ -18,7 +18,7 @@ from typing import NamedTuple
 import msgspec
 
 from chaosctl.applications.oracle.rules import invariants
-from chaosctl.applications.oracle.rules.anomalies import ANSWERS, SymptomKind, TrialAnomaly
+from chaosctl.applications.oracle.rules.anomalies import ANSWERS, Severity, SymptomKind, TrialAnomaly
 from chaosctl.applications.oracle.rules.deviations import SwappedValues, WrongCount, deviations_from
 from chaosctl.applications.oracle.rules.diagnosis import Diagnosis
 from chaosctl.applications.oracle.rules.endings import Ending, EndingDiff, TrialAnalysis
@@ -58,6 +58,7 @@ class Symptom(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     The list is empty if the title has no such sentence.
     """
+    severity: Severity = Severity.OTHER
     harm: DataHarm | None = None
     """None if this is not about the request's own data."""
     details: list[str] = []
@@ -133,6 +134,7 @@ def symptom_of(diagnosis: Diagnosis, analysis: TrialAnalysis) -> Symptom:
         kind=diagnosis.kind,
         title=title.opening + title.difference + title.closing,
         title_parts=[title.opening, title.closing] if title.difference else [],
+        severity=diagnosis.severity,
         harm=diagnosis.harm,
         details=_details(diagnosis, analysis),
         subjects=diagnosis.subjects,
