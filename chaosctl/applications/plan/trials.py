@@ -154,13 +154,19 @@ def _hangs(on_link: MessagePlaces) -> Iterator[PlannedTrial]:
             yield hang(request, message)
 
 
+def _brokers(warm_up: WarmUp, requests: list[RequestMessages]) -> set[str]:
+    """Return the services at which a program waits for work, without the SQL databases."""
+    databases = {message.callee for message in warm_up.all_messages() if message.is_sql}
+    waited_at = {dest for _, dest in warm_up.polls} | {each.source for one in requests for each in one.deliveries}
+    return waited_at - databases
+
+
 def _once_per_service(
     warm_up: WarmUp, requests: list[RequestMessages], plan: list[PlannedTrial]
 ) -> Iterator[PlannedTrial]:
     """Yield a crash of each service that has none, and an outage of each broker at which a program waits for work."""
     crashed = {trial.fault.failed_service for trial in plan if trial.fault.is_crash}
-    databases = {message.callee for message in warm_up.all_messages() if message.is_sql}
-    waited_at = {dest for _, dest in warm_up.polls} | {each.source for one in requests for each in one.deliveries}
+    brokers = _brokers(warm_up, requests)
     # A server that hands work on may lose it, so a request with such work comes first.
     async_first = sorted(requests, key=lambda request: not request.known.is_async)
     servers_last = sorted(warm_up.services.items(), key=lambda item: item[1].role == "server")
@@ -169,7 +175,7 @@ def _once_per_service(
             crashes_at_messages = filter(None, (crash_of(request, name) for request in async_first))
             crash_before_request = crash(requests[-1], name, None)
             yield next(crashes_at_messages, crash_before_request)
-        if service.role == "server" and name in waited_at - databases:
+        if service.role == "server" and name in brokers:
             yield crash(async_first[0], name, None, is_outage=True)
 
 

@@ -30,6 +30,9 @@ IGNORE_FIRST = (
     "because they omit the tables and columns that you ignore."
 )
 
+_Found = tuple[Finding, list[Suspect]]
+"""A finding with the suspects that it rests on."""
+
 
 def findings_of(
     search: Search, runs: Sequence[JudgedSearchRun], expect: ApplicationExpect
@@ -59,11 +62,16 @@ def findings_of(
     to_review = without_accepted(each for each in in_plan if each.symptom.is_to_review)
     review_groups = group_reviews(repetitions.to_review + to_review)
     reviews = [(_review(group, search, expect), group.suspects[:1]) for group in review_groups]
+    return _worst_first(findings, reviews, repetitions), accepted
+
+
+def _worst_first(findings: list[_Found], reviews: list[_Found], repetitions: "_Repetitions") -> list[Finding]:
+    """Return the findings and the differences to review as one list. A question says if a review should come first."""
     for finding, _group in findings:
         if reviews and finding.question:
             finding.details.append(IGNORE_FIRST)
-    worst_first = sorted(findings + reviews, key=lambda each: _urgency(each[0], each[1], repetitions))
-    return [finding for finding, _group in worst_first], accepted
+    in_order = sorted(findings + reviews, key=lambda each: _urgency(each[0], each[1], repetitions))
+    return [finding for finding, _group in in_order]
 
 
 def _suspects(runs: Iterable[JudgedSearchRun], accept: Collection[str]) -> list[Suspect]:
