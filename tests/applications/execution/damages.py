@@ -8,7 +8,7 @@ from tests.applications.execution.shop_of_all_types import DAY_S, columns, docum
 
 
 class Damage(NamedTuple):
-    """Commands that harm one table or key. `varying` names the cell if no two purchases write the same there."""
+    """Commands that harm one table or key. `varying` names the cell if chaosctl cannot compare it fully."""
 
     place: str
     commands: list
@@ -55,6 +55,15 @@ WRONG_VALUES = {
     "owner": ["'nobody'", "'OTHER'"],
 }
 """In SQL, for each column. @ is the right value, and OTHER the ID of an earlier request."""
+OTHER_ORDER = document(path=["b", "a"])
+UNCOMPARED = {
+    ("doc", f"'{OTHER_ORDER}'"): "doc.path",
+    ("sizes", "'[6,2,1]'"): "sizes",
+    ("note", "replace(@, '05-01', '06-01')"): "note",
+    ("like_a_time", "@ + 1"): "like_a_time",
+    ("like_a_time", "@ - 1"): "like_a_time",
+}
+"""The damages to the order within an array and to a time, each with the name that "Not compared" must list."""
 
 
 class Tables:
@@ -104,11 +113,19 @@ class Tables:
             varies = (is_written and is_random) or (
                 name in ("seen", "expires") and wrong in TIMES[: 1 if is_written else 2]
             )
+            part = UNCOMPARED.get((name, wrong), name * varies)
             value = wrong.replace("@", name).replace("OTHER", self._other)
             if (self._kind, name) == ("postgresql", "sizes"):
                 value = value.replace("[", "{").replace("]", "}")
             update = f"UPDATE {table} SET {name} = {value} WHERE {row}"
-            yield Damage(table, [update], f"{table}.{name}" * varies)
+            yield Damage(table, [update], part and f"{table}.{part}")
+
+
+def _reordered(key, edit):
+    """Return the name of the array whose order is all that these commands change, or ""."""
+    if [command[0] for command in edit] == ["LSET", "LSET"]:
+        return key
+    return f"{key}.value.path" * (OTHER_ORDER in edit[0])
 
 
 class Keys:
@@ -146,7 +163,8 @@ class Keys:
                 is_written = edit[0][0] in {"token": ["APPEND"], "seen": ["INCRBY"]}.get(name, ())
                 varies = is_written and (owner == self._owner or name == "seen")
                 commands = [(verb, key, *rest) for verb, *rest in edit]
-                yield Damage(key, commands, f"{name}:{{id}}.value" * varies)
+                pattern = f"{name}:{{id}}" if owner else name
+                yield Damage(key, commands, _reordered(pattern, edit) or f"{pattern}.value" * varies)
 
     def _wrong_string(self, key):
         right = self._db.get(key)

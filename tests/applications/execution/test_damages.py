@@ -1,7 +1,8 @@
 """No damage to what a trial has left passes in silence. `pytest -s` prints how the damages ended.
 
 The store of a correct shop is damaged after the request of a real trial. chaosctl reads and judges it, and the damage
-is undone for the next. Only a cell that truly varies may pass, and only if "Not compared" lists it.
+is undone for the next. Only a cell that varies, a time or the order within an array may pass, and only if
+"Not compared" lists it.
 """
 
 import random
@@ -68,7 +69,8 @@ def ending_of(damage, wait):
         return "question" if symptom.is_question else "failure"
     coverage = WriteCoverage([])
     coverage.add(wait.harness.reference, ["POST /open/*", "POST /buy/*"], [judgement.trial])
-    if any(damage.varying in names for names in coverage.not_compared().values()):
+    listed = {name.removesuffix(".value") for names in coverage.not_compared().values() for name in names}
+    if damage.varying.removesuffix(".value") in listed:
         return "listed"
     return "silent"
 
