@@ -36,25 +36,6 @@ from chaosctl.reports.wording.formatting import (
 from chaosctl.reports.wording.threshold_text import threshold_text
 from chaosctl.support.text import printable
 
-MAX_METRICS = 10
-"""The number of metrics in a report without `--all`."""
-
-DEFAULT_METRICS = (
-    "downtime",
-    "lost-writes",
-    "stale-reads",
-    "failover-time",
-    "recovery-after-fault",
-    "decision-latency",
-    "latency-p50",
-    "latency-p95",
-    "throughput",
-)
-"""Shown by default, after the metrics that the experiment names."""
-
-REGIONAL_METRICS = ("availability", "latency-p50", "latency-p95", "latency-p99")
-"""These have a row for each region even without `--all`."""
-
 
 class ResultLine(msgspec.Struct, frozen=True):
     """The result of one check or threshold. `result` is pass, fail or unknown."""
@@ -122,8 +103,8 @@ def _finding(run: StoredRun, threshold: ThresholdResult) -> str:
 # The metrics table.
 
 
-def metric_table(run: StoredRun, *, show_all: bool) -> MetricTable:
-    """Return the table of the main metrics. With `show_all`, it has every metric, and rows for sides and faults.
+def metric_table(run: StoredRun) -> MetricTable:
+    """Return the table of every metric, of which the screen has only the main ones.
 
     Values per node and per operation are only in `--json --all`. A run without faults has a single phase.
     """
@@ -132,12 +113,9 @@ def metric_table(run: StoredRun, *, show_all: bool) -> MetricTable:
     metrics = run.metrics or RunMetrics()
     rows: list[tuple[str, ...]] = []
     zeros: list[str] = []
-    names = _metrics_in_registry_order(metrics) if show_all else _main_metrics(run)
-    for name in names:
+    for name in _metrics_in_registry_order(metrics):
         zero = measured_text(run, name, MeasuredValue(0))
         for part, by_phase in _slices_of(metrics[name]):
-            if not show_all and not part.is_shown_by_default(name):
-                continue
             label = _row_name(name, part)
             cells = [measured_text(run, name, by_phase.get(phase)) for phase in phases]
             is_zero_throughout = set(cells) <= {"", zero}
@@ -147,37 +125,21 @@ def metric_table(run: StoredRun, *, show_all: bool) -> MetricTable:
             elif any(cells) and name != "operations":
                 zeros.append(label)
     headings = tuple(PHASE_HEADINGS[phase] for phase in phases)
-    return MetricTable(headings, rows, list(_table_notes(run, names, zeros)))
+    return MetricTable(headings, rows, list(_table_notes(run, metrics, zeros)))
 
 
-def _table_notes(run: StoredRun, shown_metrics: list[str], zeros: list[str]) -> Iterator[str]:
+def _table_notes(run: StoredRun, metrics: RunMetrics, zeros: list[str]) -> Iterator[str]:
     """Yield the sentences below the table. `zeros` names the rows that it leaves out."""
     info = run.recording.info
-    has_availability = "availability" in shown_metrics
+    has_availability = "availability" in metrics
     if zeros:
         yield f"Zero throughout: {'; '.join(zeros)}."
     if has_availability and (ready_ns := demand_of(run.recording).startup.end_ns):
         yield f"The system was ready at {time_text(ready_ns)}. Earlier failures do not lower availability."
-    if info.grace and "operations" in shown_metrics:
+    if info.grace and "operations" in metrics:
         yield "Counts include the final recovery period (grace). Other overall values do not."
     if has_availability and info.load.is_closed_loop:
         yield CLOSED_LOOP_NOTE
-
-
-def _main_metrics(run: StoredRun) -> list[str]:
-    """Return the metrics that a report shows by default: availability, those that the experiment names, then others."""
-    metrics = run.metrics or RunMetrics()
-    by_importance = [
-        "availability",
-        *(threshold.metric for threshold in run.thresholds),
-        *run.recording.info.contract.cost_metrics,
-        *run.experiment.highlight,
-        *DEFAULT_METRICS,
-        *_metrics_in_registry_order(metrics),
-    ]
-
-    available = [name for name in dict.fromkeys(by_importance) if name in metrics]
-    return available[:MAX_METRICS]
 
 
 class _Slice(NamedTuple):
@@ -185,11 +147,6 @@ class _Slice(NamedTuple):
     region: str
     fault: str
     type: str
-
-    def is_shown_by_default(self, metric: str) -> bool:
-        if self.side or self.fault:
-            return False
-        return not self.region or metric in REGIONAL_METRICS
 
 
 def _slices_of(metric: MeasuredMetric) -> list[tuple[_Slice, dict[str, MeasuredValue]]]:
