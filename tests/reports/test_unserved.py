@@ -8,7 +8,7 @@ from chaosctl.analysis.metrics.failed_requests import MAX_DISTINCT_ERRORS, failu
 from chaosctl.node.messages import TimerSetting
 from chaosctl.patterns import PATTERNS
 from chaosctl.reports.ci import document
-from chaosctl.reports.details.failed_requests import costly_default, failed_requests_tables
+from chaosctl.reports.details.failed_requests import costly_default, failed_requests_table
 from chaosctl.reports.html import page
 from chaosctl.runner.workloads.operation_log import outcome_of
 from chaosctl.runner.workloads.workload import Invocation
@@ -59,7 +59,7 @@ def failing(builder: RunBuilder, *texts: str, took_ms: float = 1, **fields) -> R
 
 
 def main_reason(run) -> str:
-    return failed_requests_tables(run)[0].rows[0][2]
+    return failed_requests_table(run)[1][-1]
 
 
 @pytest.mark.rows(ci=2)
@@ -120,8 +120,16 @@ def test_each_ending_has_its_reason(store):
     reasons = failure_reasons(builder.recording, "all")
     assert [(reason.operations, reason.share) for reason in reasons] == [(2, 0.25), (2, 0.25), (1, 0.125), (1, 0.125)]
     assert len({reason.kind for reason in reasons}) == 4
-    [table] = failed_requests_tables(store(builder))
-    assert len({words for _count, _share, words in table.rows}) == 4
+    _headings, *rows = failed_requests_table(store(builder))
+    assert len({words for _count, words in rows}) == 4
+
+
+def test_a_reason_has_one_row_for_both_phases_and_each_error_its_own(store):
+    builder = failing(RunBuilder(), "GET /1: status 503", "GET /2: status 503", "GET /3: status 500").fault(1000, 2000)
+    builder.call(1500, 1, "fail:temporarily-unavailable")
+    max(builder.recording.operations, key=lambda row: row.index).error[1] = "GET /4: status 503"
+    _headings, *rows = failed_requests_table(store(builder))
+    assert [[cell.partition(" ")[0] for cell in row[:-1]] for row in rows] == [["3", "1"], ["1", ""]]
 
 
 def test_without_a_rate_one_hang_outweighs_quick_refusals(store):
@@ -158,7 +166,7 @@ def test_a_rare_failure_takes_no_row_of_the_first_screen(store):
         builder.call(at_ms, 1)
     run = store(builder)
     assert not costly_default(run)
-    assert failed_requests_tables(run)
+    assert failed_requests_table(run)
 
 
 @pytest.mark.parametrize("timer", [5, None, "retry_interval", {"option": [], "seconds": "long"}])

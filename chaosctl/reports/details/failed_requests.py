@@ -1,20 +1,20 @@
-"""Tells why operations were not served, in tables with a row for each reason.
+"""Tells why operations were not served, in a table with a row for each reason.
 
-    142  47.3 %  timed out after `request_timeout`, 400 ms (default).
+       whole run  during faults  reason
+    142 (11.8 %)   140 (46.7 %)  timed out after `request_timeout`, 400 ms (default)
 
-There is a table for the whole run and a table for the time during faults, because their availabilities count different
-operations. The availability of the whole run leaves out the grace period. The availability during faults also counts an
-operation as unserved if its answer had to wait for the end of the fault.
+The percentage is the availability that the reason has cost. The two columns count different operations, as their
+availabilities do. The whole run leaves out the grace period. During faults, an operation also counts as unavailable if
+its response had to wait for the end of the fault.
 
 The first screen of a report has no such table. It names a reason only if a default timeout is to blame.
 """
 
 from math import isclose
-from typing import NamedTuple
 
 from chaosctl.analysis.facts.phases import ALL, FAULTS, PhaseName, Phases
 from chaosctl.analysis.metrics.demand import demand_of
-from chaosctl.analysis.metrics.failed_requests import FailureReason, failure_reasons
+from chaosctl.analysis.metrics.failed_requests import NUMBER, FailureReason, failure_reasons
 from chaosctl.faults.fault import Fault
 from chaosctl.faults.link_faults import Bandwidth, Delay
 from chaosctl.faults.node_faults import Disk
@@ -23,6 +23,7 @@ from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.recording import Recording
 from chaosctl.recording.records import CANNOT_SERVE, NOT_SENT
 from chaosctl.recording.spans import merge_spans
+from chaosctl.reports.wording.formatting import PHASE_LABELS
 from chaosctl.support.text import printable
 from chaosctl.support.units import END_OF_TIME
 
@@ -33,15 +34,7 @@ MIN_NOTABLE_COUNT = 5
 
 MAX_QUOTE_CHARS = 400
 
-HEADINGS = ("Operations", "Percent", "Reason")
-
-
-class FailedRequestsTable(NamedTuple):
-    """All reasons of one phase."""
-
-    title: str
-    rows: list[tuple[str, str, str]]
-    """The number of operations, the availability that they cost, and the reason."""
+TITLE = "Why requests were unavailable, and what that cost"
 
 
 def reasons_by_phase(run: StoredRun) -> dict[PhaseName, list[FailureReason]]:
@@ -97,26 +90,19 @@ def costly_default(run: StoredRun) -> str:
     return ""
 
 
-def failed_requests_tables(run: StoredRun) -> list[FailedRequestsTable]:
-    """Return a table for the whole run, and one for the faults unless it has the same counts."""
-    whole = "the clients' time" if run.recording.info.load.is_closed_loop else "operations"
-    tables: list[FailedRequestsTable] = []
-    for phase, reasons in reasons_by_phase(run).items():
-        rows = [(str(reason.operations), _share_text(reason.share), _reason_text(reason)) for reason in reasons]
-        if tables and _without_shares(rows) == _without_shares(tables[0].rows):
-            continue
-        count = sum(reason.operations for reason in reasons)
-        share = _share_text(sum(reason.share for reason in reasons))
-        amount = f"{count}, or {share} of {whole}"
-        has_waits = any(reason.kind == "after-fault" for reason in reasons)
-        what = "Unavailable" if has_waits else "Errors and timeouts"
-        title = (
-            f"{what} during faults: {amount} in that phase"
-            if phase == FAULTS
-            else f"Errors and timeouts: {amount} before the recovery period"
-        )
-        tables.append(FailedRequestsTable(title, rows))
-    return tables
+def failed_requests_table(run: StoredRun) -> list[list[str]]:
+    """Return headings and a row for each reason, or nothing if every request succeeded in time."""
+    by_phase = reasons_by_phase(run)
+    rows: dict[object, list[str]] = {}
+    for column, reasons in enumerate(by_phase.values()):
+        for reason in reasons:
+            # The phases may quote different examples of one reason.
+            wording = "" if reason.kind == "timer" else NUMBER.sub("0", reason.text)
+            empty_row = [""] * len(by_phase) + [_what_happened(reason)]
+            row = rows.setdefault((reason.kind, reason.option, reason.seconds, wording), empty_row)
+            row[column] = f"{reason.operations} ({_share_text(reason.share)})"
+    headings = [*(PHASE_LABELS[phase] for phase in by_phase), "reason"]
+    return [headings, *rows.values()] if rows else []
 
 
 def _may_prevent_responses(fault: Fault) -> bool:
@@ -128,37 +114,19 @@ def _may_prevent_responses(fault: Fault) -> bool:
     return not (isinstance(fault, Bandwidth) or fault.is_instant)
 
 
-def _without_shares(rows: list[tuple[str, str, str]]) -> set[tuple[str, str]]:
-    return {(count, reason) for count, _share, reason in rows}
-
-
-def _reason_text(reason: FailureReason) -> str:
-    if reason.kind == "timer" and reason.option:
-        return f"{_what_happened(reason)}: {_quote(reason)}"
-    return _what_happened(reason)
-
-
 def _what_happened(reason: FailureReason) -> str:
-    """Return what happened to the operations, in words that follow their number."""
-    were = "was" if reason.operations == 1 else "were"
-    quote = _quote(reason)
+    quote = f'"{printable(reason.text, MAX_QUOTE_CHARS)}"'
+    error = f"errors such as {quote}" if reason.has_other_texts else f"the error {quote}"
     return {
-        "timer": f"timed out after {_time(reason)}" if reason.option else f"timed out inside a node: {quote}",
+        "timer": f"timed out after {_time(reason)}, with {error}" if reason.option else f"timed out with {error}",
         "client-timeout": f"got no response within {_time(reason)}",
         "no-connection": "could not connect to a node",
         "connection-broken": "lost the connection before the response",
-        "not-sent": f"{were} not sent: {printable(reason.text, MAX_QUOTE_CHARS)}",
-        "refused": f"{were} rejected with errors {quote}"
-        if reason.has_other_texts
-        else f"{were} rejected with {quote}",
-        "error": f"returned errors {quote}" if reason.has_other_texts else f"returned the error {quote}",
+        "not-sent": f"not sent: {printable(reason.text, MAX_QUOTE_CHARS)}",
+        "refused": f"rejected with {error}",
+        "error": f"returned {error}",
         "after-fault": "got a response only after the fault had ended",
     }[reason.kind]
-
-
-def _quote(reason: FailureReason) -> str:
-    quote = f'"{printable(reason.text, MAX_QUOTE_CHARS)}"'
-    return f"such as {quote}" if reason.has_other_texts else quote
 
 
 def _time(reason: FailureReason) -> str:

@@ -21,10 +21,9 @@ from rich.text import Text
 
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.files.verdict_document import Verdict
-from chaosctl.reports.details import tables
+from chaosctl.reports.details import failed_requests, tables
 from chaosctl.reports.details.anomalies import failed_checks
 from chaosctl.reports.details.evidence import Explanation, explain_checks
-from chaosctl.reports.details.failed_requests import failed_requests_tables
 from chaosctl.reports.details.incidents import check_groups
 from chaosctl.reports.details.log_quotes import quoted_lines
 from chaosctl.reports.details.logs import merged_logs
@@ -73,7 +72,7 @@ def print_details(run: StoredRun, console: Console, *, show_all: bool = False) -
         *_checks(run, symbols, width, show_all=show_all),
     ]
     if not is_about_incident:
-        sections += [_metrics(run, symbols, console.width), *_failed_requests(run, width)]
+        sections += [_metrics(run, symbols, console.width), _failed_requests(run, width)]
     if show_all:
         sections.append(_logs(run))
     for section in filter(None, sections):
@@ -149,9 +148,12 @@ def _metrics(run: StoredRun, symbols: Symbols, width: int) -> Section:
     return [*lines, *(parts.unwrapped_line(parts.wrap_text(note, width), "dim") for note in notes)]
 
 
-def _failed_requests(run: StoredRun, width: int) -> Iterator[Section]:
-    for heading, rows in failed_requests_tables(run):
-        yield [parts.title(heading.lower(), width), *parts.table_rows(rows, ">><", width)]
+def _failed_requests(run: StoredRun, width: int) -> Section:
+    table = failed_requests.failed_requests_table(run)
+    if not table:
+        return []
+    alignments = ">" * (len(table[0]) - 1) + "<"
+    return [parts.title(failed_requests.TITLE.lower()), *parts.headed_table(table, alignments, width)]
 
 
 def _logs(run: StoredRun) -> Section:

@@ -109,8 +109,8 @@ def wrap_text(text: str, width: int) -> str:
     return "\n".join(lines).replace("\N{NO-BREAK SPACE}", " ")
 
 
-def title(text: str, width: int = MAX_TEXT_WIDTH) -> Text:
-    return unwrapped_line(wrap_text(text, width), "bold")
+def title(text: str) -> Text:
+    return unwrapped_line(text, "bold")
 
 
 def headed_table(rows: Sequence[Sequence[str]], alignments: str, width: int, *, indent: int = INDENT) -> list[Text]:
