@@ -8,13 +8,12 @@ from heapq import merge
 from operator import attrgetter
 from typing import NamedTuple
 
-from chaosctl.analysis.facts.phases import Phases
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.recording import Recording
 from chaosctl.reports.details.log_quotes import quotes_of
 from chaosctl.reports.details.log_templates import templated_logs_of
 from chaosctl.reports.details.log_windows import LogWindow, log_windows_of
-from chaosctl.reports.wording.fault_text import describe_fault
+from chaosctl.reports.timeline.facts import facts_about_faults
 from chaosctl.reports.wording.formatting import time_text
 from chaosctl.support.text import printable
 
@@ -82,14 +81,8 @@ def merged_logs(run: StoredRun, limit: int, *, with_routine: bool = True) -> Mer
 
 
 def _marks(recording: Recording, windows: list[LogWindow]) -> Iterator[LogRow]:
-    phases = Phases.of(recording)
-    for fault in phases.faults:
-        name = printable(fault.row.name)
-        yield LogRow(fault.start_ns, "", f"{name} starts: {describe_fault(fault.row, recording.info.nodes)}", "fault")
-        if fault.row.resume_ns < fault.end_ns:  # Only a pause with `head_start` resumes before it ends.
-            yield LogRow(fault.row.resume_ns, "", f"{name}: the nodes resume, but are still isolated", "fault")
-        if fault.start_ns < fault.end_ns < phases.end_ns:
-            yield LogRow(fault.end_ns, "", f"{name} ends", "fault")
+    for fact in facts_about_faults(recording):
+        yield LogRow(fact.time_ns, "", printable(fact.text), "fault")
     for window in windows:
         if window.violation_ns is not None:
             yield LogRow(window.violation_ns, "", printable(f"{window.check} is violated"), "violation")

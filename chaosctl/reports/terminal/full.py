@@ -32,9 +32,9 @@ from chaosctl.reports.screen.layout import STYLES, command_lines, print_screen
 from chaosctl.reports.sequence.of_run import diagram_of, trace_of
 from chaosctl.reports.terminal import parts
 from chaosctl.reports.timeline.by_fault import fault_timeline_of
-from chaosctl.reports.timeline.facts import MAX_FACTS, fact_rows, facts_of
+from chaosctl.reports.timeline.facts import MAX_FACTS, facts_of, first_facts
 from chaosctl.reports.wording.commands import run_argument, transcript_command
-from chaosctl.reports.wording.formatting import join_nonempty
+from chaosctl.reports.wording.formatting import join_nonempty, time_text
 from chaosctl.reports.wording.symbols import Symbols, symbols_for
 from chaosctl.support.encodings import use_fallbacks
 from chaosctl.support.text import plural, printable
@@ -89,10 +89,13 @@ def _what_happened(run: StoredRun, width: int, *, show_all: bool) -> Section:
     fault_timeline = fault_timeline_of(run)
     if fault_timeline:
         section += parts.headed_table(fault_timeline.table(run.recording), "<<<<", width)
-    if fault_timeline and not show_all:
-        section += parts.fault_details(fault_timeline, width)
-    elif facts := facts_of(run):
-        section.append(parts.facts_table(fact_rows(run, facts, len(facts) if show_all else MAX_FACTS), width))
+    # The table sums up the facts of several faults.
+    is_summed_up = fault_timeline and len(fault_timeline.shown) > 1 and not show_all
+    if not is_summed_up and (facts := facts_of(run)):
+        if section:
+            section.append("")
+        shown = facts if show_all else first_facts(facts, MAX_FACTS)
+        section += parts.table_rows([(time_text(fact.time_ns), fact.text) for fact in shown], "><", width)
     return [parts.title("what happened"), *section] if section else []
 
 

@@ -17,8 +17,6 @@ from chaosctl.reports.details.incidents import comparison_table
 from chaosctl.reports.sequence.diagram import Diagram
 from chaosctl.reports.sequence.text import diagram_lines, narrow_legend, narrow_lines
 from chaosctl.reports.sequence.trace import step_sentence
-from chaosctl.reports.timeline.by_fault import FaultTimeline
-from chaosctl.reports.timeline.facts import LEFT_OUT
 from chaosctl.reports.wording.formatting import glue_units, time_text
 from chaosctl.reports.wording.symbols import Symbols
 from chaosctl.support.text import align_left, align_right, printable, text_width, wrap_words
@@ -34,18 +32,6 @@ def diagram_block(diagram: Diagram, symbols: Symbols, width: int) -> RenderableT
     """Lay out a sequence diagram."""
     lines = diagram_lines(diagram, symbols, width - INDENT)
     return Group(*(Text(f"  {line}", no_wrap=True, overflow="crop") for line in lines))
-
-
-def facts_table(rows: Sequence[tuple[str, str]], width: int) -> RenderableType:
-    """Lay out the time and text of facts."""
-    time_width = max((len(time) for time, _ in rows), default=0)
-    text_column = INDENT + time_width + COLUMN_SPACING
-    lines = []
-    for time, text in rows:
-        has_command = time == LEFT_OUT  # This row stands for omitted facts, and says how to see them.
-        wrapped = text if has_command else wrap_text(text, width - text_column).replace("\n", "\n" + " " * text_column)
-        lines.append(unwrapped_line(f"  {time:>{time_width}}  {wrapped}", "dim" if has_command else ""))
-    return Group(*lines)
 
 
 def trace_block(trace: Diagram, symbols: Symbols, width: int) -> RenderableType:
@@ -69,13 +55,6 @@ def _trace_lines(trace: Diagram, symbols: Symbols, width: int) -> Iterator[Text]
         first, *others = wrap_text(step_sentence(row.step), text_room).split("\n")
         yield unwrapped_line(f"  {drawing}{time_text(row.step.time_ns):>{time_width}}  {first}")
         yield from (unwrapped_line(f"  {lifelines}{'':{time_width}}  {other}") for other in others)
-
-
-def fault_details(fault_timeline: FaultTimeline, width: int) -> Iterator[RenderableType]:
-    """Yield what happened during the faults that matter most, each below an empty line."""
-    for entry in fault_timeline.opened:
-        rows = [(time_text(detail.time_ns), detail.text) for detail in entry.details]
-        yield from ("", paragraph_of(f"In {entry.cells.fault} and after it:", width), facts_table(rows, width))
 
 
 def comparison_block(run: StoredRun, symbols: Symbols, width: int) -> list[RenderableType]:

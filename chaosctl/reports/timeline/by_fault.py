@@ -6,35 +6,31 @@ A *step* is a group of faults after which the run waits for a recovery. A *timed
 experiment file instead, and the run does not wait.
 
 A default plan has 20 faults, and so about a hundred facts (facts.py), in which a reader cannot find the one fault that
-matters. An entry sums up its fault, and keeps the facts and the evidence of that time as details.
+matters. An entry sums up its fault, and keeps the facts of that time as details.
 All text is printable, but not yet escaped for HTML or Markdown.
 """
 
 from bisect import bisect_right
-from collections import defaultdict
-from collections.abc import Container, Iterator, Sequence
-from dataclasses import dataclass, field
-from operator import attrgetter
+from collections import Counter
+from collections.abc import Container, Sequence
+from dataclasses import dataclass
 from typing import NamedTuple
 
 from chaosctl.analysis.facts.phases import FaultPeriod, Phases
 from chaosctl.analysis.facts.steps import RecordedStep, recorded_steps
-from chaosctl.recording.calls import Call
 from chaosctl.recording.event_types.runner import NotRecovered
 from chaosctl.recording.events import events_of
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.recording import Recording
-from chaosctl.reports.details.anomalies import failed_checks, lost_write_times_ns
+from chaosctl.reports.details.anomalies import lost_write_times_ns
 from chaosctl.reports.details.blame import blame_of
-from chaosctl.reports.details.evidence import MAX_FACTS
-from chaosctl.reports.timeline.facts import facts_of, lost_writes_text, roles_at
+from chaosctl.reports.timeline.facts import Fact, facts_of, first_facts, roles_at
 from chaosctl.reports.timeline.steps import (
     StepRow,
     calls_between,
     effect_text,
     has_recovered,
     ineffective_faults,
-    results_text,
     step_headings,
     step_row,
 )
@@ -45,20 +41,9 @@ from chaosctl.support.text import plural, printable
 MAX_ENTRIES = 100
 """How many entries we keep, since a fault may recur thousands of times. Blamed faults are kept beyond this limit."""
 
-MIN_FOLDED = 6
-"""A page collapses its first entries only if there are this many. Fewer take too little room to be worth a click."""
 
 MAX_DETAILS = 40
 """How many facts one entry lists."""
-
-
-class Detail(NamedTuple):
-    """A line of an entry."""
-
-    time_ns: int
-    text: str
-    is_anomaly: bool = False
-    """Whether it is the evidence of a failed check, or tells of lost writes."""
 
 
 @dataclass(frozen=True, eq=False)
@@ -71,13 +56,11 @@ class TimelineEntry:
     cells: StepRow
     action: str
     """What chaosctl did, as a clause."""
-    calls: Sequence[Call]
-    """The operations whose results `cells` counts."""
     is_blamed: bool
     has_failed_to_recover: bool
     lost_count: int
     """How many of the writes that were acknowledged during this entry were lost, then or later."""
-    details: list[Detail]
+    details: Sequence[Fact]
 
     @property
     def start_ns(self) -> int:
@@ -90,36 +73,23 @@ class TimelineEntry:
         return seconds_text(length_ns) if length_ns else ""
 
     @property
-    def success_ratio(self) -> float | None:
-        return sum(call.is_in_time for call in self.calls) / len(self.calls) if self.calls else None
-
-    @property
     def lost_text(self) -> str:
         return f"{self.lost_count} {plural(self.lost_count, 'write')} later lost" if self.lost_count else ""
-
-    def results_by_node(self) -> list[tuple[str, str]]:
-        """Return what the clients of each node saw, or nothing if that would only repeat `cells`."""
-        by_home: defaultdict[str, list[Call]] = defaultdict(list)
-        for call in self.calls:
-            by_home[call.home].append(call)
-        if len(by_home) < 2 or self.success_ratio == 1:
-            return []
-        return [(printable(home), results_text(calls)) for home, calls in sorted(by_home.items())]
 
 
 class FaultTimeline(NamedTuple):
     """The entries of a run, and the details from before the first entry and after the last."""
 
-    before: list[Detail]
+    before: Sequence[Fact]
     shown: list[TimelineEntry]
     left_out: int
     """How many entries are missing from `shown`, because of `MAX_ENTRIES`."""
-    after: list[Detail]
+    after: Sequence[Fact]
     """The details from the time after the grace period, when chaosctl reads what the system has kept."""
 
     @property
     def opened(self) -> list[TimelineEntry]:
-        """The entries whose details a report shows without a click.
+        """The entries whose details a page shows without a click.
 
         These are the entries that are blamed for a failure, and the first entry with lost writes. If the timeline has
         only one entry, that entry is always open.
@@ -129,17 +99,9 @@ class FaultTimeline(NamedTuple):
         first_loss = next((entry for entry in self.shown if entry.lost_count), None)
         return [each for each in self.shown if each.is_blamed or each is first_loss]
 
-    @property
-    def folded(self) -> list[TimelineEntry]:
-        """The first entries, which a page collapses if they would push the opened ones off the screen."""
-        if not self.opened:
-            return []
-        count = self.shown.index(self.opened[0]) - 1  # The entry just before stays visible.
-        return self.shown[:count] if count >= MIN_FOLDED else []
-
     def times_ns(self) -> list[int]:
         """Return the times of all details, those of the opened entries first."""
-        details = []
+        details: list[Fact] = []
         for entry in [*self.opened, *self.shown]:
             details += entry.details
         return list(dict.fromkeys(detail.time_ns for detail in [*details, *self.before, *self.after]))
@@ -161,11 +123,13 @@ def fault_timeline_of(run: StoredRun) -> FaultTimeline | None:
     if not phases.faults or not info.has_real_programs:
         return None
     groups = _groups(recording)
-    before, *sections, after = _sections(run, groups)
+    borders_ns = _borders_ns(phases, groups)
+    details = _details_between(borders_ns, facts_of(run))
+    lost_counts = Counter(bisect_right(borders_ns, time_ns) for time_ns in lost_write_times_ns(run))
     blamed = {fault.row.occurrence for fault in blame_of(run).causes}
     not_tried = ineffective_faults(recording)
     entries = []
-    for number, (group, section) in enumerate(zip(groups, sections, strict=True), 1):
+    for number, group in enumerate(groups, 1):
         is_blamed = any(fault.row.occurrence in blamed for fault in group.faults)
         if number > MAX_ENTRIES and not is_blamed:
             continue
@@ -174,14 +138,13 @@ def fault_timeline_of(run: StoredRun) -> FaultTimeline | None:
             faults=group.faults,
             cells=_cells(recording, group, not_tried),
             action=_action(recording, group.faults),
-            calls=calls_between(recording, group.start_ns, group.until_ns),
             is_blamed=is_blamed,
             has_failed_to_recover=_has_failed_to_recover(recording, group),
-            lost_count=len(section.lost_writes_ns),
-            details=section.details(),
+            lost_count=lost_counts[number],
+            details=details[number],
         )
         entries.append(entry)
-    return FaultTimeline(before.details(), entries, left_out=len(groups) - len(entries), after=after.details())
+    return FaultTimeline(details[0], entries, left_out=len(groups) - len(entries), after=details[-1])
 
 
 class _FaultGroup(NamedTuple):
@@ -256,59 +219,16 @@ def _action(recording: Recording, faults: Sequence[FaultPeriod]) -> str:
     return "; meanwhile ".join(clauses)
 
 
-@dataclass
-class _Section:
-    """What happened from the start of one entry until the next."""
-
-    facts: list[Detail] = field(default_factory=list)
-    lost_writes_ns: list[int] = field(default_factory=list)
-    evidence: list[Detail] = field(default_factory=list)
-
-    def details(self) -> list[Detail]:
-        details = self.facts[:MAX_DETAILS]
-        if more := self.facts[MAX_DETAILS:]:
-            details.append(Detail(more[0].time_ns, f"{len(more)} more events, which `chaosctl report --all` lists"))
-        if self.lost_writes_ns:
-            details.append(Detail(self.lost_writes_ns[0], lost_writes_text(self.lost_writes_ns), is_anomaly=True))
-        return sorted([*details, *self.evidence], key=attrgetter("time_ns"))
-
-
-def _sections(run: StoredRun, groups: Sequence[_FaultGroup]) -> list[_Section]:
-    """Return a section for the time before the first group, one for each group, and one for the time after the run."""
+def _borders_ns(phases: Phases, groups: Sequence[_FaultGroup]) -> list[int]:
+    """Return the start of each entry, and then the first instant after the run."""
     starts_ns = [group.start_ns for group in groups]
-    end_ns = max(Phases.of(run.recording).end_ns, *(group.until_ns for group in groups), *starts_ns)
-    borders_ns = [*starts_ns, end_ns + 1]
-    sections = [_Section() for _ in range(len(borders_ns) + 1)]
-
-    def section_at(time_ns: int) -> _Section:
-        return sections[bisect_right(borders_ns, time_ns)]
-
-    for fact in facts_of(run):
-        if not fact.is_told_by_counts:
-            section_at(fact.time_ns).facts.append(Detail(fact.time_ns, fact.text))
-    for time_ns in lost_write_times_ns(run):
-        section_at(time_ns).lost_writes_ns.append(time_ns)
-    for detail in _evidence(run):
-        section_at(detail.time_ns).evidence.append(detail)
-    return sections
+    end_ns = max(phases.end_ns, *(group.until_ns for group in groups), *starts_ns)
+    return [*starts_ns, end_ns + 1]
 
 
-def _evidence(run: StoredRun) -> Iterator[Detail]:
-    """Yield a detail for each failed check, at the time of its last evidence.
-
-    For the first failed check, also yield the operations that led to the failure.
-    """
-    for position, (name, check) in enumerate(failed_checks(run).items()):
-        timed = sorted((each for each in check.evidence if each.time_ns is not None), key=attrgetter("time_ns"))
-        if position == 0:
-            cited = [piece for piece in timed[:-1] if piece.operations]
-            for piece in cited[-MAX_FACTS:]:
-                yield Detail(piece.time_ns or 0, printable(piece.untimed_text or piece.text))
-
-        time_ns = None
-        if timed:
-            time_ns = timed[-1].time_ns
-        elif check.overdue:
-            time_ns = check.overdue.until_ns
-        if time_ns is not None:
-            yield Detail(time_ns, printable(f"{name}: {check.why}"), is_anomaly=True)
+def _details_between(borders_ns: Sequence[int], facts: Sequence[Fact]) -> list[Sequence[Fact]]:
+    """Return the facts before the first border, and those from each border on."""
+    sections: list[list[Fact]] = [[] for _ in range(len(borders_ns) + 1)]
+    for fact in facts:
+        sections[bisect_right(borders_ns, fact.time_ns)].append(fact)
+    return [first_facts(section, MAX_DETAILS) for section in sections]

@@ -90,7 +90,7 @@ def test_every_report_has_the_line_with_its_time_and_escapes_it(store):
     for text in (report, everything):
         assert "3.000 s  n2  taking over <script>\\x1b]0;" in text
         assert "GET" not in text, "neither as a quote, nor as the last line of stderr"
-    assert everything.index("first starts") < everything.rindex("taking over") < everything.index("first ends")
+    assert everything.rindex("n1 crashes") < everything.rindex("taking over") < everything.rindex("n1 restarts")
     assert "3.000000  n2    printed    taking over" in steps
     assert steps.count("GET") == html.count("GET") == len(ACCESS_LOG)
     assert "over <script>" not in html

@@ -25,7 +25,7 @@ def test_logs_are_filtered_and_a_click_on_a_time_goes_there(open_page, store):
     assert browser.execute_script(SHOWN_NODES) == "n2"
     find("#logs [type=search]").send_keys("[9900]")
     assert browser.execute_script(SHOWN_NODES) == "n1"
-    assert "first starts" in find("#logs .rows").text, "no filter hides a fault"
+    assert "n1 crashes" in find("#logs .rows").text, "no filter hides a fault"
 
     find(".quotes a").click()
     assert browser.execute_script(CURSOR_IN_SIGHT) == 3

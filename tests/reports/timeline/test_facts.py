@@ -28,7 +28,7 @@ NUMBER = r"(?<![\w.-])\d+(?:\.\d+)?"
 
 LENGTH = rf"((?:[<≥] )?{NUMBER}(?:–{NUMBER})?) s\b"
 
-EVENTS = {"exit": "exited", "again": "started", "reject": "command_rejected", "discard": "discarded"}
+EVENTS = {"exit": "exited", "again": "started", "discard": "discarded"}
 """The event behind a line that only says what one node did, by the term in that line."""
 
 

@@ -68,7 +68,7 @@ def test_each_step_has_one_entry_and_only_the_blamed_one_is_open(store):
     assert (
         [" open" in tag for tag in tags] == ["blamed" in text for text in texts] == [False, False, True, False, False]
     )
-    for words in ("isolates n1", "n2 crashes", "23 ok, 15 failed", "0.40 s", "n2 is wrong"):
+    for words in ("isolates n1", "n2 crashes", "23 ok, 15 failed", "0.40 s"):
         assert words in texts[2]
     assert "<script>|" not in page.render(run)
 
