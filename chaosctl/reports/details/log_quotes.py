@@ -93,14 +93,9 @@ def quoted_lines(run: StoredRun) -> list[str]:
 
 def quotes_of(run: StoredRun) -> list[Quotes]:
     """Return the lines to quote for each cause of a failed run of services, if its nodes printed any."""
-    if quotes_of not in run.recording.cache:
-        chosen = [
-            _choose_quotes(templated_logs_of(run), window, _start_spans(run.recording))
-            for window in log_windows_of(run)
-        ]
-        run.recording.cache[quotes_of] = [each for each in chosen if each]
-    quotes: list[Quotes] = run.recording.cache[quotes_of]
-    return quotes
+    starts = _start_spans(run.recording)
+    chosen = (_choose_quotes(templated_logs_of(run), window, starts) for window in log_windows_of(run))
+    return [quotes for quotes in chosen if quotes]
 
 
 class _LineGroup(NamedTuple):

@@ -9,16 +9,14 @@ Each arrow is a `CycleStep`: it says why the transaction `step.before` must prec
 back to the first box. So T1 would have to precede itself, which shows that no serial order exists.
 """
 
-from html import escape
-
 from chaosctl.analysis.checks.isolation.txns import micro_ops_text
-from chaosctl.recording.calls import Call, calls_of
+from chaosctl.recording.calls import Call
 from chaosctl.recording.files.verdict_document import Cycle, CycleStep
 from chaosctl.recording.recording import Recording
-from chaosctl.support.text import printable
+from chaosctl.reports.html.lanes import MAX_TEXT_CHARS, svg_picture, svg_text
+from chaosctl.reports.sequence.excerpt.scope import calls_by_row
 
 MAX_TRANSACTIONS = 12
-MAX_LABEL_CHARS = 150
 
 # The layout, in pixels.
 LEFT = 70  # Leaves room for the arrow back to the top.
@@ -44,38 +42,33 @@ began after the first had ended (time).
 def draw(recording: Recording, cycle: Cycle) -> str:
     """Return the SVG. A cycle with more than MAX_TRANSACTIONS is truncated, with a note."""
     steps = cycle.steps[:MAX_TRANSACTIONS]
-    box_labels = _transaction_labels(recording, {step.before for step in steps})
+    box_labels = {step.before: _transaction_text(calls_by_row(recording)[step.before]) for step in steps}
     # The labels of the arrows call the transactions T1, T2, ... in the order of the cycle. The boxes must match.
     transactions = dict.fromkeys(step.before for step in cycle.steps)
     numbers = {transaction: number for number, transaction in enumerate(transactions, 1)}
 
     labels = [*box_labels.values(), *map(_edge_label, cycle.steps), cycle.meaning]
     longest_label = max(map(len, labels))
-    box_width = CHAR_WIDTH * min(longest_label, MAX_LABEL_CHARS) + BOX_PADDING
+    box_width = CHAR_WIDTH * min(longest_label, MAX_TEXT_CHARS) + BOX_PADDING
     width = max(MIN_WIDTH, LEFT + box_width + BOX_MARGIN)
     bottom = TOP + len(steps) * (BOX_HEIGHT + BOX_SPACING) - BOX_SPACING
     height = bottom + FOOTER_HEIGHT
 
-    parts = [
-        f'<svg xmlns="http://www.w3.org/2000/svg" width="{width}" height="{height}" '
-        f'viewBox="0 0 {width} {height}" font-family="sans-serif" font-size="12" role="img">',
-        f'<rect width="{width}" height="{height}" fill="#ffffff"/>',
-        _svg_text(10, 20, f"{cycle.name}: {cycle.meaning}", weight="bold"),
-    ]
+    parts = [svg_text(10, 20, f"{cycle.name}: {cycle.meaning}", weight="bold")]
     for position, step in enumerate(steps):
         top = TOP + position * (BOX_HEIGHT + BOX_SPACING)
-        parts += _box(f"T{numbers[step.before]}  {box_labels.get(step.before, '')}", top, width)
+        parts += _box(f"T{numbers[step.before]}  {box_labels[step.before]}", top, width)
         if position < len(steps) - 1:
             parts += _edge_down(step, top + BOX_HEIGHT)
     parts += _edge_back(steps[-1], bottom, cycle_length=len(cycle.steps))
-    return "\n".join([*parts, "</svg>"]) + "\n"
+    return svg_picture(width, height, parts)
 
 
 def _box(label: str, top: int, picture_width: int) -> list[str]:
     width = picture_width - LEFT - BOX_MARGIN
     return [
         f'<rect x="{LEFT}" y="{top}" width="{width}" height="{BOX_HEIGHT}" rx="5" fill="#f1f3f4" stroke="#5f6368"/>',
-        _svg_text(LEFT + 10, top + 26, label),
+        svg_text(LEFT + 10, top + 26, label),
     ]
 
 
@@ -83,7 +76,7 @@ def _edge_down(step: CycleStep, y: int) -> list[str]:
     """Draw the labelled arrow from the box that ends at `y` to the next box."""
     x = LEFT + 24
     arrow = _arrow(f"M {x} {y} L {x} {y + BOX_SPACING - 8}", x, y + BOX_SPACING, step.kind, is_down=True)
-    return [*arrow, _svg_text(x + 14, y + 27, _edge_label(step), colour=EDGE_COLOURS[step.kind])]
+    return [*arrow, svg_text(x + 14, y + 27, _edge_label(step), colour=EDGE_COLOURS[step.kind])]
 
 
 def _edge_back(step: CycleStep, bottom: int, cycle_length: int) -> list[str]:
@@ -93,13 +86,7 @@ def _edge_back(step: CycleStep, bottom: int, cycle_length: int) -> list[str]:
     arrow = _arrow(path, LEFT, first_y, step.kind, is_down=False)
     is_truncated = cycle_length > MAX_TRANSACTIONS
     label = f"and so on, {cycle_length} transactions in total" if is_truncated else f"and back: {_edge_label(step)}"
-    return [*arrow, _svg_text(BACK_EDGE_X, bottom + 26, label, colour=EDGE_COLOURS[step.kind])]
-
-
-def _transaction_labels(recording: Recording, indexes: set[int]) -> dict[int, str]:
-    """Describe the transactions whose invocations have these indexes in the history."""
-    calls = (call for call in calls_of(recording) if call.invoked.index in indexes)
-    return {call.invoked.index: _transaction_text(call) for call in calls}
+    return [*arrow, svg_text(BACK_EDGE_X, bottom + 26, label, colour=EDGE_COLOURS[step.kind])]
 
 
 def _transaction_text(call: Call) -> str:
@@ -123,8 +110,3 @@ def _arrow(path: str, x: int, y: int, kind: str, *, is_down: bool) -> list[str]:
         f'<path d="{path}" fill="none" stroke="{colour}" stroke-width="2"{dashes}/>',
         f'<polygon points="{head}" fill="{colour}"/>',
     ]
-
-
-def _svg_text(x: int, y: int, text: str, *, colour: str = "#1a1a1a", weight: str = "normal") -> str:
-    bold = f' font-weight="{weight}"' if weight != "normal" else ""
-    return f'<text x="{x}" y="{y}" fill="{colour}"{bold}>{escape(printable(text, MAX_LABEL_CHARS))}</text>'
