@@ -94,7 +94,7 @@ class UnknownKeys:
             owners = fitting = []
 
         # In [system], `lag` is the option of that name, whatever else the word may mean.
-        if not any(_is_inside(owner, path) and owner in self._main_tables for owner in fitting):
+        if not self._has_main_table_within(path, fitting):
             if nouns := self._subjects_with_key((*path, key)):
                 return f"This file is for {self.root.noun}, and the key exists only for {join_names(nouns)}.", []
             if is_synonym:  # In a loss, `rate` means `probability`, and not the rate of the workload.
@@ -106,12 +106,17 @@ class UnknownKeys:
             return self._place_hint(key, path, _nearest(fitting, path), is_valid=True)
         for other in self._tables_to_guess_in(path):
             guess = guess_key(key, value, keys_by_table[other])
-            # If the table already has a key, a synonym of that key must mean something else.
-            if guess and not (is_synonym and guess.key in table):
-                return self._guess_hint(guess, key, value, path, other), [(*other, guess.key)]
+            if guess is None:
+                continue
+            if is_synonym and guess.key in table:
+                continue  # The table already has that key, so its synonym must mean something else.
+            return self._guess_hint(guess, key, value, path, other), [(*other, guess.key)]
         if owners:
             return self._place_hint(key, path, _nearest(owners, path), is_valid=False)
         return self._name_hint(key, table, path, keys)
+
+    def _has_main_table_within(self, path: KeyPath, tables: list[KeyPath]) -> bool:
+        return any(_is_inside(table, path) and table in self._main_tables for table in tables)
 
     def _tables_to_guess_in(self, path: KeyPath) -> list[KeyPath]:
         """Return this table first. Users mix up [system] with its options and roles, so a guess may cross these."""

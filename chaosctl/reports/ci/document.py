@@ -16,7 +16,7 @@ from chaosctl.analysis.metrics import depends_on_time
 from chaosctl.analysis.metrics.clients import Window, availability_windows
 from chaosctl.analysis.metrics.failed_requests import FailureReason
 from chaosctl.faults.row import FaultRow, encode_fault
-from chaosctl.recording.files.measurements import MeasuredMetric, RunMetrics
+from chaosctl.recording.files.measurements import MeasuredMetric, MeasuredValue, RunMetrics
 from chaosctl.recording.files.origin import Origin, read_origin
 from chaosctl.recording.files.search_documents import BaselineComparison
 from chaosctl.recording.files.stored_run import StoredRun
@@ -136,24 +136,8 @@ def summary_json(run: StoredRun) -> dict[str, Any]:
     """Return the run's `RunSummary` as built-in types."""
     screen = screen_of(run)
     verdict = run.verdict or VerdictDocument(verdict=Verdict.UNKNOWN)
-    metrics = run.metrics or RunMetrics()
-
-    values: dict[str, float | None] = {"downtime": None}
-    bounds: dict[str, tuple[float, float | None]] = {}
-    disturbed = []
-    for name in metrics:
-        measured = metrics.find(name)
-        if measured is None or measured.value is None:
-            continue
-        values[name] = measured.value
-        least = min(measured.bounds, default=measured.value or 0)
-        if measured.is_lower_bound:
-            bounds[name] = (least, None)
-        elif measured.bounds:
-            bounds[name] = (least, measured.upper_bound)
-        if verdict.disturbance and depends_on_time(name):
-            disturbed.append(name)
-
+    measured = _values_of_whole_run(run)
+    disturbed = list(filter(depends_on_time, measured)) if verdict.disturbance else []
     document = RunSummary(
         schema=1,
         experiment=screen.headline.name,
@@ -169,11 +153,27 @@ def summary_json(run: StoredRun) -> dict[str, Any]:
         unknown_checks=[name for name, check in verdict.checks.items() if check.result == "unknown"],
         missed_thresholds=_missed_thresholds(run)[:MAX_LINES],
         baseline=run.baseline.verdict if run.baseline else None,
-        metrics=values,
-        bounds=bounds,
+        metrics={"downtime": None, **{name: each.value for name, each in measured.items()}},
+        bounds=_bounds_of(measured),
         disturbed=disturbed,
     )
     return dict(msgspec.to_builtins(document))
+
+
+def _values_of_whole_run(run: StoredRun) -> dict[str, MeasuredValue]:
+    metrics = run.metrics or RunMetrics()
+    return {name: each for name in metrics if (each := metrics.find(name)) and each.value is not None}
+
+
+def _bounds_of(measured: dict[str, MeasuredValue]) -> dict[str, tuple[float, float | None]]:
+    bounds: dict[str, tuple[float, float | None]] = {}
+    for name, each in measured.items():
+        least = min(each.bounds, default=each.value or 0)
+        if each.is_lower_bound:
+            bounds[name] = (least, None)
+        elif each.bounds:
+            bounds[name] = (least, each.upper_bound)
+    return bounds
 
 
 def _missed_thresholds(run: StoredRun) -> list[MissedThreshold]:

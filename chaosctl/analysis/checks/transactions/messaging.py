@@ -10,6 +10,7 @@ that the message carried.
 A message that has not arrived by the end of the grace period is overdue.
 """
 
+from collections.abc import Sequence
 from operator import attrgetter
 
 from msgspec.structs import replace
@@ -141,21 +142,28 @@ class NoLostMessages:
             )
             damage = Damage.of_cases(_acknowledged_ns(lost), "acknowledged message", "lost", counted_as=MISSING_WRITES)
             return replace(finding, tells_loss=True).with_damage(damage)
+        return _report_waiting(recording, messages, waiting, counts)
 
-        why = f"{len(waiting)} of {len(messages)} messages are still waiting for their consumers."
-        if any(message.is_held_by_broker for message in waiting):
-            # The broker still has a message and can deliver it again. Perhaps the consumer refused it.
-            return untested(why, **counts).with_advice(_held_message_advice(recording))
 
-        # A queue that still delivers other messages is slow, but not stuck. So the wait counts from its last delivery.
-        since_ns = max(0, waiting[0].acknowledgement.time)
-        for message in messages:
-            if message.processed_ns is not None:
-                since_ns = max(since_ns, message.processed_ns)
-        finding = overdue(why, since_ns=since_ns, waits_for={message.consumer for message in waiting}, **counts)
-        return finding.with_damage(
-            Damage.of_cases(_acknowledged_ns(waiting), "acknowledged message", "never delivered")
-        )
+def _report_waiting(
+    recording: Recording,
+    messages: Sequence[AcknowledgedMessage],
+    waiting: list[AcknowledgedMessage],
+    counts: dict[str, int],
+) -> CheckResult:
+    """Return the result if some messages are overdue, but none is known to be lost."""
+    why = f"{len(waiting)} of {len(messages)} messages are still waiting for their consumers."
+    if any(message.is_held_by_broker for message in waiting):
+        # The broker still has a message and can deliver it again. Perhaps the consumer refused it.
+        return untested(why, **counts).with_advice(_held_message_advice(recording))
+
+    # A queue that still delivers other messages is slow, but not stuck. So the wait counts from its last delivery.
+    since_ns = max(0, waiting[0].acknowledgement.time)
+    for message in messages:
+        if message.processed_ns is not None:
+            since_ns = max(since_ns, message.processed_ns)
+    finding = overdue(why, since_ns=since_ns, waits_for={message.consumer for message in waiting}, **counts)
+    return finding.with_damage(Damage.of_cases(_acknowledged_ns(waiting), "acknowledged message", "never delivered"))
 
 
 def _held_message_advice(recording: Recording) -> Advice:
