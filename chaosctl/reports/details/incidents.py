@@ -64,18 +64,10 @@ def data_comparison(run: StoredRun) -> ComparedData | None:
     checks = failed_checks(run)
     for group in check_groups(run)[:1]:
         for name in (group.name, *group.others):
-            if checks[name].comparison and not _blames_another_node(run, checks[name], group.check):
+            # The evidence of a contradiction already has the expected response, and the actual one.
+            if checks[name].comparison and checks[name].contradiction is None:
                 return checks[name].comparison
     return None
-
-
-def _blames_another_node(run: StoredRun, check: CheckResult, told: CheckResult) -> bool:
-    """Return whether a check compares the response of a node that the evidence of the `told` check does not show."""
-    if check is told or check.contradiction is None:
-        return False
-    nodes = {row.index: row.node for row in run.recording.operations}
-    cited = [index for index in _cited_rows(told) if isinstance(index, int)]
-    return bool(cited) and nodes.get(check.contradiction.stuck) != nodes.get(max(cited))
 
 
 def _is_same_incident(first: CheckResult, second: CheckResult, final_reads: set[int]) -> bool:

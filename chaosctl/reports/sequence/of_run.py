@@ -36,7 +36,7 @@ from chaosctl.reports.sequence.named_values import with_named_values
 from chaosctl.reports.sequence.notes import MAX_LOCAL_COMMIT_ENTRIES, Notes, commits_at_once
 from chaosctl.reports.sequence.priorities import DrawnStep, Priorities
 from chaosctl.reports.sequence.request import diagram_of_request
-from chaosctl.reports.sequence.service import lost_operations, with_last_failure
+from chaosctl.reports.sequence.service import with_last_failure
 from chaosctl.reports.sequence.steps import Note, Step, StepRank
 from chaosctl.reports.sequence.threads import Action, Delivered, Emitted, Entry, TracedMessage
 from chaosctl.reports.sequence.tracing import MAX_ENTRIES, entries_between
@@ -132,13 +132,11 @@ def _first_failure(run: StoredRun) -> _Failure | None:
 
 def _excerpt_of(run: StoredRun, failure: _Failure | None) -> Excerpt:
     if failure is None:
-        excerpt = excerpt_of_first_fault(run.recording)
-    elif failure.is_threshold:
+        return excerpt_of_first_fault(run.recording)
+    if failure.is_threshold:
         return excerpt_of_threshold(run.recording, failure.result)
-    else:
-        others = [check for name, check in failed_checks(run).items() if name != failure.name]
-        excerpt = excerpt_of_check(run.recording, failure.result, others)
-    return replace(excerpt, lost_writes=lost_operations(run))
+    others = [check for name, check in failed_checks(run).items() if name != failure.name]
+    return excerpt_of_check(run.recording, failure.result, others)
 
 
 def _with_violation(diagram: Diagram, failure: _Failure, info: RunInfo) -> Diagram:

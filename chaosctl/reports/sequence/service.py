@@ -6,25 +6,12 @@ that failed at this node.
 
 from msgspec.structs import replace
 
-from chaosctl.analysis.facts.visibility import visibility_of
 from chaosctl.recording.calls import calls_of
 from chaosctl.recording.event_types.runner import NotRecovered
 from chaosctl.recording.events import events_of
-from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.files.verdict_document import CheckResult, Evidence
 from chaosctl.recording.recording import Recording
 from chaosctl.recording.records import NOT_SENT
-from chaosctl.reports.details.tables import overall_value
-
-
-def lost_operations(run: StoredRun) -> frozenset[int]:
-    """Return the invocations of the writes that a service has acknowledged and lost."""
-    measured = overall_value(run, "lost-writes")
-    if not run.recording.info.has_real_programs or measured is None or not measured.value:
-        return frozenset()
-    visibility = visibility_of(run.recording)
-    lost = () if visibility.is_guess else visibility.lost
-    return frozenset(write.call.invoked.index for write in lost if write.call.outcome == "ok")
 
 
 def with_last_failure(recording: Recording, check: CheckResult) -> CheckResult:

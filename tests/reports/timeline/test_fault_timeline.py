@@ -105,7 +105,7 @@ def test_lost_write_is_drawn_and_counted_in_its_step(store):
     run = store(builder, failure("durability", evidence=[{"text": "", "operations": [3, 5], "time_ns": 3605 * MS}]))
     assert [entry.lost_count for entry in fault_timeline_of(run).shown] == [0, 1]
     texts = drawn(run)
-    assert re.match(r"ok.*\blost", texts[texts.index("write key 0: 2") + 1])
+    assert texts[texts.index("write key 0: 2") + 1] == "ok"
     assert texts[-2] == "ok: value 1"
 
 
