@@ -29,8 +29,6 @@ from chaosctl.reports.sequence.steps import Step, join
 MAX_ROWS = 16_000
 """The most rows that a log holds. A message takes two. Drawing a row costs more CPU than simulating it did."""
 
-MAX_LIFELINES = 60
-
 
 @dataclass
 class LogFold:
@@ -60,11 +58,6 @@ def log_of(recording: Recording, times_ns: Sequence[int], clickable: Sequence[Ca
     inside = [part for part in parts if not isinstance(part, LogFold)]
     names = _lifeline_names(chain(outside, *inside), recording.info)
     caption = _caption(recording.info)
-    if len(names) > MAX_LIFELINES:
-        names = names[:MAX_LIFELINES]
-        caption += f" Only the first {MAX_LIFELINES} lifelines are drawn."
-        parts = [part if isinstance(part, LogFold) else _steps_within(names, part) for part in parts]
-        outside = _steps_within(names, outside)
     lifelines = [Lifeline(name, _special_roles(name, recording.info)) for name in names]
     diagram = Diagram(lifelines, (), caption, faults=Phases.of(recording).faults, terms=terms_of(recording))
     return StepLog(diagram, parts, outside)
@@ -140,11 +133,6 @@ def _lifeline_names(steps: Iterable[Step], info: RunInfo) -> list[str]:
     if CLIENT in in_steps:
         names.insert(0, CLIENT)
     return list(dict.fromkeys(names))
-
-
-def _steps_within(lifelines: Sequence[str], steps: Sequence[Step]) -> list[Step]:
-    drawn = set(lifelines)
-    return [step for step in steps if drawn.issuperset(step.lifelines)]
 
 
 def _caption(info: RunInfo) -> str:

@@ -14,6 +14,7 @@ from chaosctl.node.messages import RUNNER
 from chaosctl.recording.calls import Call
 from chaosctl.recording.recording import Recording, cached_per_recording
 from chaosctl.recording.records import NOT_SENT, EventRow, MessageRow, Operation
+from chaosctl.reports.sequence.arrows import is_accepted
 from chaosctl.reports.sequence.excerpt.excerpt import Excerpt
 from chaosctl.reports.sequence.excerpt.logs import ExcerptLogs
 from chaosctl.reports.sequence.excerpt.scope import ExcerptScope, calls_by_row
@@ -106,7 +107,8 @@ class _Steps:
     def _of_completion(self, completion: Operation, call: Call) -> Step:
         """Return the arrow of an answer, or a note if no answer came."""
         index, words = call.invoked.index, answer_words(call)
-        if reply := self._accepted_reply(call):
+        reply = self._reply_by_operation.get(index)
+        if reply and is_accepted(reply, call):
             sender, sent_ns = reply.sender, reply.row.time
         elif completion.is_result:
             sender, sent_ns = call.node, completion.time
@@ -121,16 +123,6 @@ class _Steps:
             is_distinct=True,
             operation=index,
         )
-
-    def _accepted_reply(self, call: Call) -> TracedMessage | None:
-        reply = self._reply_by_operation.get(call.invoked.index)
-        if reply is None or reply.delivered_ns is None:
-            return None
-        if reply.delivered_ns > call.ended_ns:
-            return None  # The client had given up.
-        if reply.sender in call.last.refused_by:
-            return None  # This node refused, and the client took the operation to another node.
-        return reply
 
     def _is_drawn(self, message: TracedMessage) -> bool:
         row = message.row

@@ -34,7 +34,6 @@ from chaosctl.reports.wording.formatting import time_text
 from chaosctl.support.text import printable
 
 # With more tracks than these, the plot would not fit the first screen.
-MAX_FAULT_TRACKS = 4
 MAX_LEADER_TRACKS = 3
 MAX_DAMAGE_TRACKS = 3
 
@@ -89,7 +88,7 @@ def tracks_of(run: StoredRun, fault_timeline: FaultTimeline | None, scale: Scale
 
 
 def _fault_tracks(run: StoredRun, fault_timeline: FaultTimeline | None, scale: Scale) -> Iterator[Track]:
-    """Yield a track for each kind of fault, or a single one for the steps of a plan or for too many kinds."""
+    """Yield a track for each kind of fault, or a single one for the steps of a plan."""
     recording = run.recording
     faults = Phases.of(recording).faults
     # A mark would say nothing if there is no other fault to tell it from.
@@ -106,11 +105,6 @@ def _fault_tracks(run: StoredRun, fault_timeline: FaultTimeline | None, scale: S
             episode = _Episode(step.start_ns, end_ns, [step.action], step.is_blamed)
             bars.append(_bar(episode, scale)._replace(label=step.cells.fault))
         yield Track("steps", "faults", bars)
-    elif len(by_kind) > MAX_FAULT_TRACKS:
-        bars = []
-        for kind, episodes in by_kind.items():
-            bars += [_bar(episode, scale)._replace(label=printable(kind)) for episode in episodes]
-        yield Track("steps", "faults", sorted(bars))
     else:
         for kind, episodes in by_kind.items():
             yield Track("fault", printable(kind), _labelled_bars(episodes, scale))
