@@ -15,15 +15,14 @@ from dataclasses import dataclass
 from itertools import chain, islice
 from typing import NamedTuple
 
-from chaosctl.analysis.facts.leadership import terms_of
-from chaosctl.analysis.facts.phases import Phases
 from chaosctl.analysis.facts.request_flow import CLIENT
 from chaosctl.analysis.facts.row_order import Row, rows_by_time
 from chaosctl.recording.calls import Call
 from chaosctl.recording.recording import Recording, RunInfo
 from chaosctl.recording.records import Operation
 from chaosctl.reports.html.log_steps import steps_of_rows
-from chaosctl.reports.sequence.diagram import Diagram, Lifeline
+from chaosctl.reports.sequence.diagram import Diagram
+from chaosctl.reports.sequence.of_run import whole_diagram
 from chaosctl.reports.sequence.steps import Step, join
 
 MAX_ROWS = 16_000
@@ -57,10 +56,7 @@ def log_of(recording: Recording, times_ns: Sequence[int], clickable: Sequence[Ca
 
     inside = [part for part in parts if not isinstance(part, LogFold)]
     names = _lifeline_names(chain(outside, *inside), recording.info)
-    caption = _caption(recording.info)
-    lifelines = [Lifeline(name, _special_roles(name, recording.info)) for name in names]
-    diagram = Diagram(lifelines, (), caption, faults=Phases.of(recording).faults, terms=terms_of(recording))
-    return StepLog(diagram, parts, outside)
+    return StepLog(whole_diagram(recording, names, (), _caption(recording.info)), parts, outside)
 
 
 def _choose_rows(recording: Recording, times_ns: Sequence[int]) -> list[list[Row] | LogFold]:
@@ -142,9 +138,3 @@ def _caption(info: RunInfo) -> str:
     if not info.sees_messages:
         caption += " chaosctl may not see all messages of these nodes."
     return caption
-
-
-def _special_roles(node: str, info: RunInfo) -> tuple[str, ...]:
-    """Return the roles of a node that not all nodes have, and that its name does not tell."""
-    special = (role for role, nodes in info.special_roles().items() if node in nodes)
-    return tuple(role for role in special if role != node)

@@ -14,11 +14,11 @@ from chaosctl.node.messages import RUNNER
 from chaosctl.recording.calls import Call
 from chaosctl.recording.recording import Recording, cached_per_recording
 from chaosctl.recording.records import NOT_SENT, EventRow, MessageRow, Operation
-from chaosctl.reports.sequence.arrows import is_accepted
+from chaosctl.reports.sequence.arrows import is_accepted, with_fate_of
 from chaosctl.reports.sequence.excerpt.excerpt import Excerpt
 from chaosctl.reports.sequence.excerpt.logs import ExcerptLogs
 from chaosctl.reports.sequence.excerpt.scope import ExcerptScope, calls_by_row
-from chaosctl.reports.sequence.notes import Notes, event_kind
+from chaosctl.reports.sequence.notes import Notes, event_kind, is_notable
 from chaosctl.reports.sequence.steps import Arrow, Note, Step
 from chaosctl.reports.sequence.threads import (
     Delivered,
@@ -155,10 +155,9 @@ class _Steps:
     def _of_event(self, event: Emitted) -> Iterator[Note]:
         row, info = event.row, self._info
         kind = event_kind(row, info)
-        has_words = row.event in info.vocabulary.event_captions or row.event in info.vocabulary.milestones
         if row.role == RUNNER:
             yield from self._notes.of_event(event)
-        elif kind != "event" or has_words or change_in(row):
+        elif is_notable(row, info) or change_in(row):
             yield Note(
                 time_ns=row.time,
                 lifelines=(row.node,),
@@ -187,11 +186,8 @@ def _operations_by_exchange(logs: ExcerptLogs) -> dict[tuple[int, int], int]:
 
 def _with_fate(arrow: Arrow, message: TracedMessage) -> Arrow:
     """Return the arrow with what became of its message: it was lost, is still on its way, or has arrived."""
-    if message.lost_because:
-        return replace(arrow, lost=frozenset(arrow.receivers))
-    if message.delivered_ns is None:  # The rows end first.
-        return replace(arrow, remark="in flight")
-    return replace(arrow, arrived_ns=message.delivered_ns)
+    is_in_flight = message.delivered_ns is None and not message.lost_because  # The rows end first.
+    return replace(with_fate_of(message, arrow), remark="in flight" if is_in_flight else "")
 
 
 @cached_per_recording

@@ -168,6 +168,12 @@ def event_kind(row: EventRow, info: RunInfo) -> NoteKind:
     return "leads" if row.event == info.leader_event else "event"
 
 
+def is_notable(row: EventRow, info: RunInfo) -> bool:
+    """Return whether a diagram of all steps shows this event of a node."""
+    has_words = row.event in info.vocabulary.event_captions or row.event in info.vocabulary.milestones
+    return has_words or event_kind(row, info) != "event"
+
+
 def commits_at_once(row: EventRow, following: Sequence[Entry]) -> bool:
     """Return whether an event prepares or decides a transaction that the same node commits at once.
 

@@ -92,7 +92,7 @@ def trace_of(run: StoredRun) -> Diagram | None:
     steps = [step for _, step in _in_drawing_order(drawn, entries)]
     rows = trace.fitted(list(_on_lifelines(steps, names)))
     named = with_named_values(rows)
-    return _whole_diagram(recording, names, named, trace.CAPTION if named == rows else trace.CAPTION_WITH_NAMES)
+    return whole_diagram(recording, names, named, trace.CAPTION if named == rows else trace.CAPTION_WITH_NAMES)
 
 
 def _of_one_incident(run: StoredRun) -> list[CheckResult]:
@@ -155,10 +155,11 @@ def _diagram_of_counterexample(run: StoredRun, failed: CheckResult | None) -> Di
     evidence = failed.evidence if failed else []
     steps = CounterexampleDiagram(recording, read_steps(run.folder, info.nodes), evidence).steps()
     names = [CLIENT, *info.nodes] if calls_of(recording) else info.nodes
-    return _whole_diagram(recording, names, list(_on_lifelines(steps, names)), CAPTION)
+    return whole_diagram(recording, names, list(_on_lifelines(steps, names)), CAPTION)
 
 
-def _whole_diagram(recording: Recording, names: Sequence[str], steps: Sequence[Step], caption: str) -> Diagram:
+def whole_diagram(recording: Recording, names: Sequence[str], steps: Sequence[Step], caption: str) -> Diagram:
+    """Return a diagram that leaves out none of these steps, with a lifeline for each name."""
     return Diagram(
         lifelines=[Lifeline(name, _roles_of(name, set(), recording.info)) for name in names],
         steps=steps,

@@ -12,7 +12,7 @@ from collections import Counter, defaultdict
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from chaosctl.analysis.facts.leadership import leader_failures, overlaps_of, terms_of
+from chaosctl.analysis.facts.leadership import leader_failures, terms_of
 from chaosctl.analysis.facts.phases import FaultPeriod
 from chaosctl.analysis.facts.steps import RecordedStep
 from chaosctl.analysis.metrics.demand import demand_of
@@ -93,7 +93,7 @@ def _calls_by_time(recording: Recording) -> tuple[list[int], list[Call]]:
 
 
 def _leaders_text(recording: Recording, fault: FaultPeriod, until_ns: int) -> str:
-    """Return who took over after a fault, and for how long there were two leaders.
+    """Return who took over after a fault.
 
     In a run with clients, the row already has their results, so we return "" unless the fault made a leader fail.
     """
@@ -102,13 +102,9 @@ def _leaders_text(recording: Recording, fault: FaultPeriod, until_ns: int) -> st
         return ""
     new_terms = (term for term in terms_of(recording) if fault.start_ns < term.start_ns <= until_ns)
     successor = failure.successor if failure else next(new_terms, None)
-    if successor:
-        text = f"{successor.node} leader after {seconds_text(max(0, successor.start_ns - fault.start_ns))}"
-    else:
-        text = "no new leader"
-    overlaps = [each for each in overlaps_of(recording) if fault.start_ns <= each.start_ns <= until_ns]
-    dual_ns = sum(overlap.end_ns - overlap.start_ns for overlap in overlaps)
-    return printable(f"{text}, two leaders for {seconds_text(dual_ns)}" if overlaps else text)
+    if successor is None:
+        return "no new leader"
+    return printable(f"{successor.node} leader after {seconds_text(max(0, successor.start_ns - fault.start_ns))}")
 
 
 @cached_per_recording
