@@ -53,13 +53,6 @@ def settings_for_open_decision(row: FaultRow) -> tuple[str, ...]:
     return (f"workload.options.start={row.time / NS_PER_S:g}s",)
 
 
-def advice_for_chosen_value(start_s: float) -> str:
-    """Return how to let a value be chosen before a fault that has met an open decision, without a full stop."""
-    if not start_s:  # The proposals cannot begin any earlier.
-        return 'To test a chosen value, give the fault a fixed, later time, and set workload.options.start = "0s"'
-    return 'To test a chosen value, set workload.options.start = "0s"'
-
-
 def was_chosen_before(recording: Recording, time_ns: int) -> bool:
     """Return whether single-decree Paxos had already answered a proposal, so that nothing was left to decide."""
     if recording.info.workload != SINGLE_DECREE_WORKLOAD:

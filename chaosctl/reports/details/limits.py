@@ -15,8 +15,6 @@ from chaosctl.analysis.checks import DURABILITY
 from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.facts.chosen_values import (
     SINGLE_DECREE_WORKLOAD,
-    advice_for_chosen_value,
-    advice_for_open_decision,
     first_choices,
     was_chosen_before,
 )
@@ -56,7 +54,7 @@ from chaosctl.reports.wording.fault_text import describe_damage
 from chaosctl.reports.wording.formatting import seconds_text
 from chaosctl.reports.wording.numbers import value_text
 from chaosctl.support.text import abbreviate, as_clause, printable
-from chaosctl.support.units import END_OF_TIME, NS_PER_MS, NS_PER_S, to_ns
+from chaosctl.support.units import END_OF_TIME, NS_PER_MS, NS_PER_S
 
 MAX_LISTED_DAMAGES = 3
 MAX_NOTE_CHARS = 1000
@@ -124,7 +122,6 @@ def circumstances(recording: Recording, tried_elsewhere: Collection[str] = ()) -
     yield from _drain_notes(recording)
     if missed := missed_step(recording):
         yield f"To block a transaction with {missed.fault}, {missed.advice}."
-    yield from _advice_for_paxos(recording)
     if not recording.info.service.has_terms:
         yield 'election-safety and monotonic-terms need terms. If the leader has one, add extract = "term" to `leader`.'
     skipped = {name: why for name, why in skipped_checks(recording).items() if name != DURABILITY}
@@ -272,18 +269,6 @@ def _untested_in_paxos(recording: Recording) -> Iterator[str]:
         yield f"a fault after the decision: {quoted_names(during_decision)} began before it"
     if any(was_chosen_before(recording, fault.start_ns) for fault in after_choice):
         yield "the need for a quorum: nodes answer a chosen value from memory"
-
-
-def _advice_for_paxos(recording: Recording) -> Iterator[str]:
-    before_proposals, during_decision, after_choice = _paxos_faults(recording)
-    start_s = recording.info.workload_options.get("start", 0.0)
-    if during_decision:
-        if not after_choice:
-            yield f"{advice_for_chosen_value(start_s)}."
-    elif before_proposals and before_proposals[0].start_ns >= to_ns(start_s):  # The first proposal came even later.
-        yield "To test an undecided value, let the fault last longer."
-    elif missed := before_proposals or after_choice:
-        yield f"{advice_for_open_decision(missed[0].row)}."
 
 
 def _paxos_faults(recording: Recording) -> _PaxosFaults:
