@@ -95,7 +95,7 @@ def assert_details_have_the_values_of_the_table(run, screen):
     """Compare the table of all metrics, the plot over time and the index with the table of the screen."""
     if screen.table is None:
         return
-    headings, all_rows, _notes = metric_table(run)
+    headings, all_rows, _notes = metric_table(run, show_all=True)
     by_name = {name: dict(zip(headings, cells, strict=True)) for name, *cells in all_rows}
     for name, *cells in screen.table.rows:
         for heading, cell in zip(screen.table.headings, cells, strict=True):

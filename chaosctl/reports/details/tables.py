@@ -103,8 +103,8 @@ def _finding(run: StoredRun, threshold: ThresholdResult) -> str:
 # The metrics table.
 
 
-def metric_table(run: StoredRun) -> MetricTable:
-    """Return the table of every metric, of which the screen has only the main ones.
+def metric_table(run: StoredRun, *, show_all: bool) -> MetricTable:
+    """Return the table of every metric. With `show_all`, it also has rows for sides and single faults.
 
     Values per node and per operation are only in `--json --all`. A run without faults has a single phase.
     """
@@ -116,6 +116,8 @@ def metric_table(run: StoredRun) -> MetricTable:
     for name in _metrics_in_registry_order(metrics):
         zero = measured_text(run, name, MeasuredValue(0))
         for part, by_phase in _slices_of(metrics[name]):
+            if (part.side or part.fault) and not show_all:
+                continue
             label = _row_name(name, part)
             cells = [measured_text(run, name, by_phase.get(phase)) for phase in phases]
             is_zero_throughout = set(cells) <= {"", zero}

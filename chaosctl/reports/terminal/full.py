@@ -51,7 +51,7 @@ def standard_console() -> Console:
 
 
 def render(run: StoredRun, screen: Screen, console: Console, *, show_all: bool = False) -> None:
-    """Print the report that begins with this screen. `show_all` adds all facts and evidence, and the logs."""
+    """Print the report that begins with this screen. `show_all` adds all facts, evidence and values, and the logs."""
     print_screen(replace(screen, commands=()), console, is_whole=True)
     print_details(run, console, show_all=show_all)
     console.print(Group("", *command_lines(_commands(run, screen, show_all=show_all))), crop=False)
@@ -72,7 +72,7 @@ def print_details(run: StoredRun, console: Console, *, show_all: bool = False) -
         *_checks(run, symbols, width, show_all=show_all),
     ]
     if not is_about_incident:
-        sections += [_metrics(run, symbols, console.width), _failed_requests(run, width)]
+        sections += [_metrics(run, symbols, console.width, show_all=show_all), _failed_requests(run, width)]
     if show_all:
         sections.append(_logs(run))
     for section in filter(None, sections):
@@ -142,10 +142,10 @@ def _evidence(explanation: Explanation, width: int) -> Section:
     return list(lines)
 
 
-def _metrics(run: StoredRun, symbols: Symbols, width: int) -> Section:
+def _metrics(run: StoredRun, symbols: Symbols, width: int, *, show_all: bool) -> Section:
     if not run.metrics:
         return []
-    phases, rows, notes = tables.metric_table(run)
+    phases, rows, notes = tables.metric_table(run, show_all=show_all)
     cells = [[symbols.spell(cell) for cell in row] for row in [("metrics", *phases), *rows]]
     lines = parts.headed_table(cells, "<" + ">" * len(phases), width, indent=0)
     return [*lines, *(parts.unwrapped_line(parts.wrap_text(note, width), "dim") for note in notes)]
