@@ -43,10 +43,6 @@ def test_fault_spans_its_rows():
     assert begin < end < len(picture.times_ns)
 
 
-def test_legend_lists_valid_answers():
-    assert any('"new" or "late"' in line for line in picture_violation(stale_read()).legend)
-
-
 def test_values_are_escaped():
     hostile = '</text><script>alert(1)</script>"\x00\x1b&'
     svg = draw(picture_violation(stale_read(value=hostile, name=hostile)))
