@@ -106,7 +106,7 @@ PAXOS = (
         edits=(
             Edit("Proposer.start", old='self.round: int = self.store.get("round", int, 0)', new="self.round: int = 0"),
         ),
-        check="one-value-per-ballot",
+        check="unique-ballots",
         schedule="paxos/round-forgotten",
     ),
     # Ballots lack the proposer's name, so two proposers can share one.
@@ -120,7 +120,7 @@ PAXOS = (
                 new='self.ballot = (self.round, "")',
             ),
         ),
-        check="one-value-per-ballot",
+        check="unique-ballots",
         schedule="paxos/same-round",
     ),
     # Promises for an earlier ballot count for this one.
@@ -162,7 +162,7 @@ PAXOS = (
                 new="if self.phase == IDLE or promise.ballot != self.ballot:",
             ),
         ),
-        check="one-value-per-ballot",
+        check="unique-ballots",
         schedule="paxos/third-promise-late",
     ),
     # A repeated Accept has the client's value instead of the adopted one.
@@ -176,7 +176,7 @@ PAXOS = (
                 new="await self.tell_acceptors(Accept(ballot=ballot, value=self.waiting[0].value))",
             ),
         ),
-        check="one-value-per-ballot",
+        check="unique-ballots",
         schedule="paxos/accept-repeated",
     ),
     # A duplicated promise counts twice.

@@ -266,7 +266,7 @@ def _untested_in_paxos(recording: Recording) -> Iterator[str]:
     if after_choice and not during_decision:
         yield f"deciding under faults: a value was chosen before {quoted_names(after_choice)}"
     if during_decision and not after_choice:
-        yield f"a fault after the decision: {quoted_names(during_decision)} began before it"
+        yield "a fault that begins after a value was chosen"
     if any(was_chosen_before(recording, fault.start_ns) for fault in after_choice):
         yield "the need for a quorum: nodes answer a chosen value from memory"
 

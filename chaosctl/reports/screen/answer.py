@@ -3,7 +3,7 @@
     The data stayed consistent. The system was down for 0.21–0.24 s, and 20 of 600 requests timed out.
     A partition isolated n1 (leader), so 36 acknowledged writes were lost. Every request succeeded.
 
-A missed threshold, a lack of progress or the reason of an unknown verdict takes the place of the second sentence,
+A lack of progress or the reason of an unknown verdict takes the place of the second sentence,
 which otherwise comes from `clients.py`.
 The word "so" follows only a fault without which the failure does not happen (`details/blame.py`).
 """
@@ -48,7 +48,7 @@ ELECTION_WORKLOADS = ("leadership", "none")
 
 CONSISTENT = "the data stayed consistent"
 NOTHING_WRONG = "no wrong data was seen"
-CONSISTENT_IN_THE_END = "the data ended consistent, but some reads saw a partial commit, as designed"
+CONSISTENT_IN_THE_END = "the data ended consistent"
 
 
 def answer_of(run: StoredRun) -> str:
@@ -60,8 +60,8 @@ def answer_of(run: StoredRun) -> str:
         clauses = [_why_unknown(verdict)]
     elif exception := _exception_clause(run):
         clauses = [exception]
-    elif missed := _missed_limit_on_damage(run):
-        clauses = [_missed_threshold_clause(run, missed), clients_clause(run)]
+    elif missed := _missed_limit(run):
+        clauses = _clauses_of_missed_limit(run, missed)
     else:
         clauses = [data_clause(run), _decisive_clause(run, verdict) or clients_clause(run)]
     return printable(" ".join(_sentence(run.recording, clause) for clause in clauses if clause))
@@ -79,16 +79,15 @@ def brief_answer(run: StoredRun) -> str:
     if verdict.verdict is not Verdict.PASS:
         return printable(_first_failed(run, is_about_data=True) or _brief_reason(run, verdict))
     parts = [anomaly.text for anomaly in found_anomalies(run)[:1]]
-    if data_clause(run) in (CONSISTENT, CONSISTENT_IN_THE_END):
+    if data_clause(run).startswith((CONSISTENT, CONSISTENT_IN_THE_END)):
         parts = ["data consistent"]
     return printable(", ".join([*parts, *brief_clauses(run)]) or data_clause(run))
 
 
 def _brief_reason(run: StoredRun, verdict: VerdictDocument) -> str:
-    missed = [threshold for threshold in verdict.thresholds if threshold.result is Verdict.FAIL]
-    if missed and not failed_checks(run):
-        value = measured_text(run, missed[0].metric, missed[0]) or NOT_MEASURED
-        return f"missed {threshold_text(missed[0], unit_of(run, missed[0].metric))} with {value}"
+    if missed := _missed_limit(run):
+        value = measured_text(run, missed.metric, missed) or NOT_MEASURED
+        return f"missed {threshold_text(missed, unit_of(run, missed.metric))} with {value}"
     return _decisive_clause(run, verdict)
 
 
@@ -131,13 +130,6 @@ def data_clause(run: StoredRun) -> str:
     if finding := _first_failed(run, is_about_data=True):
         return f"{finding}, but no check found wrong data" if is_data_intact(run) else finding
     return _tolerated_clause(run) or _intact_data_clause(run)
-
-
-def _missed_limit_on_damage(run: StoredRun) -> ThresholdResult | None:
-    """Return a threshold that has failed the run for its data, such as a limit on lost writes."""
-    missed = [threshold for threshold in run.thresholds if threshold.result is Verdict.FAIL]
-    on_damage = [threshold for threshold in missed if measures_damage(threshold.metric)]
-    return on_damage[0] if on_damage and not failed_checks(run) else None
 
 
 def _explains_all(run: StoredRun, damage: Damage, counted_as: str | None) -> bool:
@@ -214,7 +206,8 @@ def _consistent_data_clause(run: StoredRun) -> str:
     if may_hide_loss(run) or DURABILITY in skipped_checks(run.recording):
         return "no response was wrong, but a lost write could have gone unnoticed"
     if (fractured := overall_value(run, "fractured-reads")) and fractured.value:
-        return CONSISTENT_IN_THE_END
+        share = measured_text(run, "fractured-reads", fractured)
+        return f"{CONSISTENT_IN_THE_END}, but {share} of the reads saw a partial commit, as designed"
     return CONSISTENT
 
 
@@ -223,26 +216,46 @@ def _leaders_clause(run: StoredRun) -> str:
     if overlap and overlap.value:
         if any(threshold.result is Verdict.FAIL for threshold in run.thresholds):  # It would seem to be the cause.
             return NOTHING_WRONG
-        is_fenced = f"no {Fencing.anomaly.text}" in ruled_out_anomalies(run)
-        outcome = "but the stale one was fenced" if is_fenced else "which no check forbids"
+        outcome = "but the stale one was fenced" if _is_fenced(run) else "which no check forbids"
         return f"two nodes claimed to be leader for {measured_text(run, 'dual-leader-time', overlap)}, {outcome}"
     return "there were never two leaders at once" if overlap and not overlap.is_lower_bound else ""
+
+
+def _is_fenced(run: StoredRun) -> bool:
+    return f"no {Fencing.anomaly.text}" in ruled_out_anomalies(run)
 
 
 # The clients.
 
 
 def _decisive_clause(run: StoredRun, verdict: VerdictDocument) -> str:
-    """Return what has decided the verdict if that is not about the data, and otherwise ""."""
+    """Return why the verdict is unknown, or a lack of progress that has decided it, or else ""."""
     if verdict.verdict is Verdict.UNKNOWN:
         return _why_unknown(verdict)
     if not main_anomaly(run) and (stall := _first_failed(run, is_about_data=False)):
         return _stall_clause(run, stall)
-    missed = [threshold for threshold in verdict.thresholds if threshold.result is Verdict.FAIL]
-    if not missed or failed_checks(run):
-        return ""
-    outage = "" if missed[0].metric == "downtime" else outage_clause(run)
-    return join_nonempty("; ", _missed_threshold_clause(run, missed[0]), outage or requests_clause(run))
+    return ""
+
+
+def _missed_limit(run: StoredRun) -> ThresholdResult | None:
+    """Return the threshold that has failed a run whose checks have not. A limit on damage to the data comes first."""
+    missed = [threshold for threshold in run.thresholds if threshold.result is Verdict.FAIL]
+    if failed_checks(run) or run.verdict is None or run.verdict.verdict is not Verdict.FAIL:
+        return None
+    return min(missed, key=lambda threshold: not measures_damage(threshold.metric), default=None)
+
+
+def _clauses_of_missed_limit(run: StoredRun, missed: ThresholdResult) -> list[str]:
+    """Tell the missed limit in the sentence to which it belongs, or else after the data."""
+    clause = _missed_threshold_clause(run, missed)
+    if missed.metric == "dual-leader-time" and _is_fenced(run):
+        return [f"{clause}, but the stale leader was fenced", clients_clause(run)]
+    if measures_damage(missed.metric):
+        return [clause, clients_clause(run)]
+    if missed.metric == "downtime":
+        return [data_clause(run), join_nonempty(", and ", clause, requests_clause(run))]
+    data = data_clause(run)
+    return [f"{data}; {clause}" if "," in data else f"{data}, but {clause}", clients_clause(run)]
 
 
 def _stall_clause(run: StoredRun, finding: str) -> str:

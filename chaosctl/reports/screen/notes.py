@@ -60,9 +60,9 @@ def notes_of(run: StoredRun) -> list[NoteLine]:
         *why_notes(run),
         *_notes_on_verdict(run, verdict),
         *_labelled("Trouble", troubles_of(run, verdict)),
+        *_labelled("Members", _member_changes(recording)),
         *_labelled("Waited", [_waiting_requests(run)]),
         *_untested_notes(run, verdict),
-        *_labelled("Members", _member_changes(recording)),
         *_adapted_notes(recording),
         *_labelled("Why", _further_causes(run, verdict)),
         *_notes_on_startup(run),
@@ -88,7 +88,9 @@ def _notes_on_verdict(run: StoredRun, verdict: VerdictDocument) -> list[NoteLine
             notes += _labelled(label, [f'The file expects the verdict "{verdict.expected}".'])
         return notes
     _answer, _, advice = verdict.why.partition(". ")
-    is_settled = verdict.as_expected or any(command.label == "Decide" for command in commands_of(run))
+    # If we have tried the advice, it is either in the command "Decide", or it has not helped.
+    has_command = any(command.label == "Decide" for command in commands_of(run))
+    is_settled = verdict.as_expected or has_command or run.deciding is not None
     return _labelled(DETAIL if is_settled else "Advice", [advice]) + _labelled("Trouble", further_reasons)
 
 

@@ -82,7 +82,18 @@ def answer_of(document: CompareDocument, names: Sequence[str]) -> Conclusion:
         seconds = _counterparts(ranked, named)[:1]
         told = [ranked[0], *seconds]
     sentences = [_contrast_sentence(each, document, names, is_reversal=each.better == loser) for each in seconds]
+    if not sentences and not any(each.metric in CLIENT_METRICS for each in ranked):
+        sentences = _shared_availability(document)
     return Conclusion(printable(" ".join([opening, *sentences])), told)
+
+
+def _shared_availability(document: CompareDocument) -> list[str]:
+    """Return a sentence on what clients got, for variants between which they could feel no difference."""
+    for row in document["metrics"]:
+        if (row["metric"], row["phase"]) == ("availability", ALL) and not row["slice"] and all(row["values"]):
+            lowest = min(_median(row, column) for column in range(len(row["values"])))
+            return [f"Clients felt no difference: at least {value_text(lowest, 'share')} of the requests succeeded."]
+    return []
 
 
 def _ranked_contrasts(document: CompareDocument) -> list[Contrast]:
@@ -209,7 +220,7 @@ def _verdict_sentence(column: ColumnSummary, name: str, seeds: int) -> str:
     for reason in column["died"].values():
         return f"{name} crashed a worker process: {first_clause(reason)}."
     if verdict == "pass":
-        return f"{name} passed, but is expected to fail."
+        return f"{name} is expected to fail, but these faults exposed no bug in it."
     if verdict == "fail" and column["violated"] and METRICS.keys() >= column["violated"].keys():
         return f"{name} missed its threshold on {', '.join(column['violated'])}."
     example = column["why"][verdict]

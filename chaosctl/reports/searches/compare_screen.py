@@ -14,7 +14,7 @@ It is built from the JSON document, which calls each variant a column. `details_
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from itertools import chain
+from itertools import chain, product
 
 from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.facts.phases import ALL, FAULTS
@@ -292,6 +292,8 @@ def row_label(row: ComparedMetric) -> str:
 def _notes(document: CompareDocument, names: Sequence[str], told: Sequence[Contrast]) -> Iterator[NoteLine]:
     for text in document["unexcused"]:
         yield NoteLine("Why", text)
+    if allowed := _allowed_anomalies(document):
+        yield NoteLine("Allowed", f"{' and '.join(allowed)}: the design or the file permits them")
     seeds, needed = document["seeds"], document["seeds_needed"]
     for name in document["named_metrics"]:
         if all(row["metric"] != name for row in document["metrics"]):
@@ -312,6 +314,17 @@ def _notes(document: CompareDocument, names: Sequence[str], told: Sequence[Contr
         yield NoteLine(label, f"{'All variants' if len(own) == len(names) else ', '.join(own)}: {text}")
     if document["slowdown"] > 1:
         yield NoteLine("Adapted", f"All variants ran {document['slowdown']:g} times slower than real time.")
+
+
+def _allowed_anomalies(document: CompareDocument) -> list[str]:
+    """Return the anomalies that variants have had although they passed."""
+    passed = [number for number, column in enumerate(document["columns"]) if worst_verdict(column) == "pass"]
+    rows = [row for row in document["metrics"] if row["metric"] in ANOMALY_METRICS and row["phase"] == ALL]
+    names = []
+    for row, number in product(rows, passed):
+        if (value := row["values"][number]) and value["max"]:
+            names.append(row["metric"])
+    return list(dict.fromkeys(names))
 
 
 def _column_notes(column: ColumnSummary, document: CompareDocument) -> Iterator[NoteLine]:

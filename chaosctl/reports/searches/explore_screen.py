@@ -70,7 +70,12 @@ def found_run(document: SweepDocument, folder: Path) -> StoredRun | None:
 
 def _with_finding(search: Screen, document: SweepDocument, run: StoredRun, folder: Path, *, show_all: bool) -> Screen:
     found = f"after {counted(document['seeds'], 'run')}"
-    notes = [NoteLine("Found", f"{found}, without running {OWN_FAULTS}" if document["skips_own_faults"] else found)]
+    notes = [
+        NoteLine(
+            "Found",
+            f"{found}, with generated faults instead of those of your file" if document["skips_own_faults"] else found,
+        )
+    ]
     if shrunk := document.get("shrunk"):
         notes += shrunk_notes(shrunk, show_all=show_all)
         commands = shrunk_commands(shrunk)

@@ -105,6 +105,8 @@ def with_advice(mismatch: RequestMismatch, operation: str, expected: Expectation
         return f"{error} Correct the path of `{operation}` or `{expected.after}`."
     if mismatch.status == HTTPStatus.NOT_FOUND and operation in ("read", "dequeue"):
         return f"{error} If no value exists yet, set missing = 404."
+    if expected and expected.written and not mismatch.hint:
+        return f"{error} No fault was injected yet. Make `{operation}` in your file return what was written."
     return error
 
 

@@ -134,7 +134,7 @@ def test_resent_promise_keeps_its_position():
     ],
 )
 def test_ballots_are_unique(events, verdict):
-    assert RecordingBuilder(events).check("one-value-per-ballot").result == verdict
+    assert RecordingBuilder(events).check("unique-ballots").result == verdict
 
 
 @pytest.mark.parametrize(

@@ -72,7 +72,7 @@ def test_loss_evidence_names_the_nodes():
     assert [evidence.text.partition(" at ")[0] for evidence in result.evidence] == [
         "n1 acknowledged withdraw #2",
         "n2 discarded writes of its own, and resynced from another node",
-        "n1 served a read without withdraw #2, and it never came back",
+        "n1 served the final read without withdraw #2",
     ]
 
 
