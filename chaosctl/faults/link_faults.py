@@ -450,7 +450,10 @@ class Loss(LinkFault):
 
 
 class Duplicate(LinkFault):
-    """Delivers some or all messages twice."""
+    """Delivers some or all messages twice.
+
+    A `delay` that began earlier holds back only the original, so the two together give a prompt and a late copy.
+    """
 
     needs_packets = True
     example = 'probability = "10%", at = "1s", duration = "1s"'

@@ -79,8 +79,10 @@ def brief_answer(run: StoredRun) -> str:
     if verdict.verdict is not Verdict.PASS:
         return printable(_first_failed(run, is_about_data=True) or _brief_reason(run, verdict))
     parts = [anomaly.text for anomaly in found_anomalies(run)[:1]]
-    if data_clause(run).startswith((CONSISTENT, CONSISTENT_IN_THE_END)):
+    if (data := data_clause(run)) == CONSISTENT:
         parts = ["data consistent"]
+    elif data.startswith(CONSISTENT_IN_THE_END):
+        parts = ["data consistent in the end"]
     return printable(", ".join([*parts, *brief_clauses(run)]) or data_clause(run))
 
 

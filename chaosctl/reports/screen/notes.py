@@ -12,7 +12,7 @@ from collections.abc import Iterable, Iterator
 
 from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.facts.member_changes import committed_changes
-from chaosctl.analysis.facts.phases import ALL, BEFORE, Phases
+from chaosctl.analysis.facts.phases import Phases
 from chaosctl.analysis.metrics.demand import demand_of
 from chaosctl.analysis.metrics.outage_estimate import notable_outages
 from chaosctl.analysis.metrics.outages import outages_of, parts_within
@@ -157,15 +157,9 @@ def _waiting_requests(run: StoredRun) -> str:
 
 
 def _notes_on_startup(run: StoredRun) -> Iterator[NoteLine]:
-    """Yield the failed requests that availability leaves out.
-
-    Almost every cluster with a leader fails a few at its start, so those are on the screen only beside a threshold.
-    """
-    recording = run.recording
-    if (count := failures_at_startup(recording)) and not failures_without_fault(recording):  # Those are trouble.
-        is_judged = any(each.metric == "availability" and each.phase in (ALL, BEFORE) for each in run.thresholds)
-        text = f"availability leaves out {count_text(count, 'request')} that failed during startup"
-        yield NoteLine("Startup" if is_judged else DETAIL, text)
+    """Yield the failed requests that no number on the screen includes."""
+    if (count := failures_at_startup(run.recording)) and not failures_without_fault(run.recording):  # That is trouble.
+        yield NoteLine("Startup", f"{count_text(count, 'request')} failed before the system was up (not counted)")
 
 
 def _untested_notes(run: StoredRun, verdict: VerdictDocument) -> list[NoteLine]:

@@ -175,14 +175,14 @@ def _cited_calls(recording: Recording, check: CheckResult) -> list[Call]:
     by_row = calls_by_row(recording)
     if check.contradiction is not None:
         # The history is not linearizable. `stuck` is the operation with the impossible answer, and `missed` is the
-        # write that it should have seen. These two are enough if the write was acknowledged before `stuck` began.
-        # Otherwise it takes other operations to rule the answer out, such as a read that had seen the write.
+        # write that it should have seen. These two are enough if the write was acknowledged before `stuck` began,
+        # and had no rivals. Otherwise it takes other operations to rule the answer out, such as an earlier read.
         missed, stuck = check.contradiction.missed, check.contradiction.stuck
         others = check.contradiction.involved[-MAX_INVOLVED:]
         if missed is None:
             cited = [*others, stuck]
         elif _is_confirmed_before(by_row.get(missed), by_row.get(stuck)):
-            cited = [missed, stuck]
+            cited = [missed, *_rivals_of(by_row[missed], check, by_row), stuck]
         else:
             cited = [missed, *others, stuck]
         cited.append(check.contradiction.until)  # Up to this response, which may be a later one, the history is valid.
@@ -191,6 +191,12 @@ def _cited_calls(recording: Recording, check: CheckResult) -> list[Call]:
     else:
         cited = _typical_rows(check.evidence)
     return [by_row[index] for index in cited if index in by_row]
+
+
+def _rivals_of(write: Call, check: CheckResult, by_row: dict[int, Call]) -> list[int]:
+    """Return the operations of the evidence that had not ended when a write began. They fix its place in the order."""
+    rows = [row for piece in check.evidence for row in piece.operations if row in by_row]
+    return [row for row in rows if by_row[row].ended_ns > write.sent_ns]
 
 
 def _is_confirmed_before(write: Call | None, later: Call | None) -> bool:
