@@ -9,7 +9,6 @@ from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
-from chaosctl.analysis.facts.phases import Phases
 from chaosctl.analysis.verdict.gravity import by_gravity
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.toml.dump import as_written, dump
@@ -17,7 +16,6 @@ from chaosctl.experiment.values import toml_text
 from chaosctl.recording.calls import calls_of
 from chaosctl.recording.files.folder import SCHEMA_VERSION, safe_join, write_text
 from chaosctl.recording.files.search_documents import Confirmation, RunSize, ShrinkDocument
-from chaosctl.recording.recording import Recording
 from chaosctl.runner.causes import prove_causes
 from chaosctl.runner.plan import make_plan
 from chaosctl.runner.run import run_in_simulation
@@ -42,7 +40,7 @@ from chaosctl.support.text import safe_name
 __all__ = ["EXPLORATION_WORK", "Budget", "ShrinkResult", "save", "shrink"]
 
 EXPLORATION_WORK = 10 * WORK_PER_S
-"""The work that `explore` spends on shrinking. With the regression test, that takes about 10 s at most."""
+"""The work that `explore` gives each stage of `minimize`. That takes about 10 s, and most failures need one stage."""
 
 
 def shrink(
@@ -113,7 +111,7 @@ def _shrink_simulation(
     result.violated = frozenset(smallest.verdict.violated)
     result.why = smallest.verdict.why
     result.evidence = evidence_of(smallest.verdict)
-    result.sizes = _size_of(original.recording), _size_of(smallest.recording)
+    result.sizes = _size_of(original), _size_of(smallest)
     return result
 
 
@@ -133,9 +131,9 @@ def _loses_by_design(run: SimulatedRun) -> bool:
     return has_loss and bool(run.recording.info.contract.loss_trade_offs)
 
 
-def _size_of(recording: Recording) -> RunSize:
-    operations = [call for call in calls_of(recording) if not call.invoked.final]
-    return RunSize(faults=len(list(Phases.of(recording).faults)), operations=len(operations))
+def _size_of(run: SimulatedRun) -> RunSize:
+    operations = [call for call in calls_of(run.recording) if not call.invoked.final]
+    return RunSize(faults=run.fault_count, operations=len(operations))
 
 
 def _description(result: ShrinkResult) -> str:

@@ -11,10 +11,15 @@ entries come last:
 6. Replace what chance does to messages with faults on single messages (`single_messages.py`).
 7. Try other seeds with only the last few operations, and with only three of the nodes.
 
+If many faults remain, they usually depend on each other's timing: without one cut of a moving partition, all later ones
+miss their messages. No edit helps then, so we *redraw*: we search short runs with few faults for the same violation,
+and take all steps again from the first one that has it.
+
 The result is a local minimum: it needs each of its faults with its seed, but another seed may need fewer.
 """
 
 from collections.abc import Iterator
+from contextlib import suppress
 from itertools import combinations, islice, product
 from typing import NamedTuple
 
@@ -36,6 +41,8 @@ from chaosctl.search.shrink.single_messages import (
     with_single_messages,
     without_load,
 )
+from chaosctl.search.swarm import draw_short
+from chaosctl.support.errors import RunError
 
 # These numbers only decide which candidates are tried first. None of them can make a result wrong.
 
@@ -79,12 +86,46 @@ OTHER_SEEDS_WORK = 2 * WORK_PER_S
 FEW_FAULTS = 3
 """This many faults on single messages explain more than one random fault does."""
 
+MAX_FAULTS = 4
+"""A reader can follow this many faults. A run that keeps more is redrawn."""
+
+REDRAWN_SEEDS = 1000
+
 MIN_GRACE_S = 0.001
 MIN_DURATION_S = 0.05
 
 
 def minimize(shrinker: Shrinker, work: float) -> bool:
-    """Make `shrinker.best` as small as this much work allows. Return whether all steps have finished."""
+    """Make `shrinker.best` small, and return whether all steps have finished.
+
+    Each of the three stages may take this much `work`: the steps, the redrawing, and the steps after it.
+    """
+    is_finished = _take_steps(shrinker, work)
+    # Faults that the user has written are only ever reduced, and never replaced by others.
+    if shrinker.best.fault_count > MAX_FAULTS and shrinker.original.experiment.generated.drawn_faults:
+        with shrinker.limited_to(work), suppress(RunError):  # A bug may break the pilot run down.
+            _redraw(shrinker)
+        if shrinker.best.fault_count <= MAX_FAULTS:
+            return _take_steps(shrinker, work)
+    return is_finished
+
+
+def _redraw(shrinker: Shrinker) -> None:
+    """Adopt the first short moving partition that has the violation, with no other kinds of faults than remain."""
+    kinds = {fault.kind for fault in shrinker.experiment.faults}
+    experiment = with_value(shrinker.original.experiment, ("grace",), shrinker.experiment.grace)
+    for seed in range(REDRAWN_SEEDS):
+        draw = draw_short(experiment, seed, kinds, MAX_FAULTS)
+        if draw is None:
+            return
+        run = shrinker.simulate(draw.experiment, draw.adversary)
+        if run is None or run.fault_count > MAX_FAULTS:  # The last move may have had several faults.
+            continue
+        if shrinker.violation.is_in(run.verdict) and shrinker.adopt(run.experiment):  # It must also fail from a file.
+            return
+
+
+def _take_steps(shrinker: Shrinker, work: float) -> bool:
     with shrinker.limited_to(work):
         storm = _storm_of(shrinker)
         _pin(shrinker)

@@ -24,7 +24,7 @@ class Budget:
     runs: float = math.inf
     seconds: float = math.inf
     work: float = 100 * WORK_PER_S
-    """Bounds only a simulation. Unlike `seconds`, it gives the same result on every machine."""
+    """Bounds each stage of shrinking a simulation. Unlike `seconds`, it gives the same result on every machine."""
 
 
 class BudgetSpentError(Exception):

@@ -6,12 +6,15 @@ recorded message or event.
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
+from dataclasses import replace
 from typing import NamedTuple
 
+from chaosctl.analysis.facts.phases import Phases
 from chaosctl.analysis.verdict.gravity import Gravity, by_gravity, gravity_of
 from chaosctl.experiment.load import load
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.toml.dump import dump
+from chaosctl.faults.schedule import Adversary
 from chaosctl.recording.files.verdict_document import VerdictDocument
 from chaosctl.recording.recording import Recording
 from chaosctl.runner.catalogue import catalogue
@@ -33,9 +36,18 @@ class SimulatedRun(NamedTuple):
     verdict: VerdictDocument
 
     @classmethod
-    def of(cls, experiment: Experiment) -> "SimulatedRun":
+    def of(cls, experiment: Experiment, adversary: Adversary | None = None) -> "SimulatedRun":
         """Simulate a valid experiment with its seed. Raises RunError if the run breaks down."""
-        return cls(experiment, *judge_in_simulation(make_plan(experiment, experiment.seed or 0), messages_wanted=True))
+        plan = replace(make_plan(experiment, experiment.seed or 0), adversary=adversary)
+        recording, verdict = judge_in_simulation(plan, messages_wanted=True)
+        if adversary:
+            experiment = experiment.model_copy(update={"faults": [*experiment.faults, *adversary.faults()]})
+        return cls(experiment, recording, verdict)
+
+    @property
+    def fault_count(self) -> int:
+        """How many faults have happened. A repeated fault counts each time."""
+        return len(list(Phases.of(self.recording).faults))
 
     @property
     def work(self) -> int:
@@ -122,7 +134,7 @@ class Shrinker:
     def adopt_first(self, candidates: Iterable[Experiment]) -> bool:
         return any(map(self.adopt, candidates))
 
-    def simulate(self, candidate: Experiment) -> SimulatedRun | None:
+    def simulate(self, candidate: Experiment, adversary: Adversary | None = None) -> SimulatedRun | None:
         """Return the run of a candidate, or None if the candidate is invalid or its run breaks down."""
         if self.work >= self._max_work:
             raise OutOfWorkError
@@ -130,7 +142,7 @@ class Shrinker:
             # Edits bypass the validation of the model. Loading the text validates it, as it will for the user.
             experiment = load(dump(candidate), catalogue())
             self._on_run()
-            run = SimulatedRun.of(experiment)
+            run = SimulatedRun.of(experiment, adversary)
         except (BadInput, RunError):
             self.work += WORK_PER_RUN
             return None

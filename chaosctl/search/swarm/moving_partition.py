@@ -23,7 +23,7 @@ Most seeds also aim at old messages and old state, in one of two ways:
 All times are multiples of the protocol's pace (pilot.py). No draw knows a protocol or a message by its name.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from dataclasses import dataclass
 from functools import partial
 from random import Random
@@ -43,6 +43,7 @@ from chaosctl.support.units import NS_PER_S
 
 # In multiples of the pace.
 LENGTH = 30
+SHORT_LENGTH = 8
 PATIENCE = 3
 """If no node sends the message for this long, the leader or any other node is cut off without one."""
 MIN_MEAN_INTERVAL = 0.5
@@ -270,6 +271,30 @@ class MovingPartition:
 
     def _chance(self, probability: float) -> bool:
         return self._random.random() < probability
+
+
+class ShortMovingPartition(MovingPartition):
+    """Stops moving once it has injected `max_faults`. Besides partitions, it uses only these `kinds` of faults."""
+
+    def __init__(self, subject: Subject, pace_s: float, random: Random, kinds: Collection[str], max_faults: int):
+        super().__init__(subject, pace_s, random)
+        self._max_faults = max_faults
+        self._p_rest = self._pick([0, 0, 0.5])
+        if "delay" not in kinds:
+            self._holds_responses = self._reorders = False
+            self._p_hold = 0
+        if "crash" not in kinds:
+            self._p_restart = 0
+        if "operator" not in kinds:
+            self._p_handover = 0
+
+    def _cut_off(self, node: str, message_type: str = "") -> None:
+        if len(self.faults()) < self._max_faults:
+            super()._cut_off(node, message_type)
+            return
+        self._stop_waiting()
+        self._first_catch = None
+        self._heal()
 
 
 @dataclass

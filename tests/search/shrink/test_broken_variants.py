@@ -49,6 +49,9 @@ SAMPLE = [
     "txn-store/lost-update",
 ]
 
+TANGLED = ["multi-paxos/first-slot-only", "multi-paxos/ungranted-lease", "raft-election/unconfirmed"]
+"""Their first failures have many partitions, each of which the later ones need for their timing."""
+
 
 @cache
 def found_and_shrunk(variant):
@@ -67,7 +70,7 @@ def verdict_of(text, *overrides):
     return run_in_simulation(plan_of(text, seed=experiment.seed, overrides=overrides), None).verdict
 
 
-@pytest.mark.parametrize("variant", SAMPLE)
+@pytest.mark.parametrize("variant", sorted({*SAMPLE, *TANGLED}))
 def test_the_file_fails_as_gravely_until_the_bug_is_fixed(variant):
     found, result = found_and_shrunk(variant)
     text = dump(result.experiment)
@@ -78,6 +81,13 @@ def test_the_file_fails_as_gravely_until_the_bug_is_fixed(variant):
     assert gravity_of(broken.checks[name]) <= gravity_of(gravest)
     fixed = verdict_of(text, 'system.broken=""')
     assert fixed.verdict == "pass", fixed.why
+
+
+@pytest.mark.parametrize("variant", TANGLED)
+def test_faults_that_need_each_other_are_replaced_by_at_most_four(variant):
+    _, result = found_and_shrunk(variant)
+    before, after = result.sizes
+    assert before["faults"] > 4 >= after["faults"]
 
 
 def test_nine_in_ten_have_at_most_three_faults_and_six_operations_at_round_times():
