@@ -5,6 +5,7 @@ import re
 import pytest
 
 from chaosctl.analysis.facts.handovers import failed_handovers
+from chaosctl.reports.details.blame import blame_of
 from chaosctl.reports.details.failed_requests import costly_default, reasons_by_phase
 from chaosctl.reports.timeline.facts import facts_of
 from chaosctl.reports.timeline.shown_outages import faults_behind_downtime
@@ -90,3 +91,17 @@ def test_a_role_that_stops_every_node_is_pointed_out_and_the_advice_stops_one(si
     report = unwrapped(report_of(run_with(f'target = "{role}"'), "--all"))
     run = run_with(re.search(r"(target = {.*?})", report)[1])
     assert len(run.recording.faults[0].targets) == 1
+
+
+@pytest.mark.parametrize(("wipe_s", "causes"), [(2.5, ["partition", "crash"]), (0.001, ["partition"])])
+def test_a_wipe_that_erased_writes_is_a_cause_even_if_others_are_lost_without_it(proven, wipe_s, causes):
+    run = proven(f"""
+        seed = 1
+        duration = "4s"
+        system = {{ pattern = "eventual", options = {{ r = 1, w = 1 }} }}
+        faults = [
+            {{ kind = "partition", groups = [["n1"], ["rest"]], at = "1s", duration = "2s" }},
+            {{ kind = "crash", target = "n1", disk = "wipe", at = "{wipe_s}s", duration = "0.1s" }},
+        ]
+    """)
+    assert [fault.row.kind for fault in blame_of(run).causes] == causes

@@ -379,7 +379,7 @@ BULLY = Pattern(
         "leader-agreement",
     ),
     target_words={"coordinator": "leader"},
-    cost_metrics={"failover-time": "until there was a leader again", "messages-per-election": ""},
+    cost_metrics={"failover-time": "from a fault to the next leader", "messages-per-election": ""},
     options=BullyOptions,
     leader_event="became_leader",
     stepped_down_event="stepped_down",

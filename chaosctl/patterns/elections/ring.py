@@ -364,7 +364,7 @@ RING = Pattern(
         "leader-agreement",
     ),
     target_words={"coordinator": "leader"},
-    cost_metrics={"failover-time": "until there was a leader again", "messages-per-election": ""},
+    cost_metrics={"failover-time": "from a fault to the next leader", "messages-per-election": ""},
     options=RingOptions,
     leader_event="became_leader",
     stepped_down_event="stepped_down",

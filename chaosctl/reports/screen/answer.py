@@ -8,6 +8,8 @@ which otherwise comes from `clients.py`.
 The word "so" follows only a fault without which the failure does not happen (`details/blame.py`).
 """
 
+from collections.abc import Sequence
+
 from msgspec.structs import replace
 
 from chaosctl.analysis.checks import DURABILITY
@@ -16,6 +18,7 @@ from chaosctl.analysis.facts.phases import FaultPeriod, Phases
 from chaosctl.analysis.metrics import measures_damage
 from chaosctl.analysis.verdict.checking import skipped_checks
 from chaosctl.analysis.verdict.losses import losses_of
+from chaosctl.faults.fault import Fault
 from chaosctl.faults.node_faults import Crash
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.files.verdict_document import Damage, Rank, ThresholdResult, Verdict, VerdictDocument
@@ -45,6 +48,9 @@ from chaosctl.support.text import as_clause, printable
 
 ELECTION_WORKLOADS = ("leadership", "none")
 """They store no data. What they must keep consistent is who the leader is."""
+
+MAX_CAUSES = 2
+"""More would not fit in the sentence. The steps show them."""
 
 CONSISTENT = "the data stayed consistent"
 NOTHING_WRONG = "no wrong data was seen"
@@ -126,8 +132,8 @@ def data_clause(run: StoredRun) -> str:
     anomaly = main_anomaly(run)
     if anomaly and anomaly.damage:
         causes = causes_of_anomaly(run, anomaly)
-        if len(causes) == 1 and _explains_all(run, anomaly.damage, anomaly.counted_as):
-            return _with_cause(run.recording, causes[0], _damage_clause(anomaly.damage))
+        if 0 < len(causes) <= MAX_CAUSES and _explains_all(run, anomaly.damage, anomaly.counted_as):
+            return _with_causes(run.recording, causes, _damage_clause(anomaly.damage))
         return _damage_clause(anomaly.damage)
     if finding := _first_failed(run, is_about_data=True):
         return f"{finding}, but no check found wrong data" if is_data_intact(run) else finding
@@ -152,16 +158,22 @@ def _first_failed(run: StoredRun, *, is_about_data: bool) -> str:
     return ""
 
 
-def _with_cause(recording: Recording, fault: FaultPeriod, outcome: str) -> str:
-    """Tell the fault before its outcome, or only name it if the sentence would not fit on a line."""
-    roles = roles_at(recording, fault.row, fault.start_ns)
+def _with_causes(recording: Recording, faults: Sequence[FaultPeriod], outcome: str) -> str:
+    """Tell a single fault before its outcome, or only name the faults if the sentence would not fit on a line."""
+    first = faults[0]
+    roles = roles_at(recording, first.row, first.start_ns)
     leaders = {node: "leader" for node, role in roles.items() if role.startswith("leader")}
-    event = past_fault_clause(fault.row, recording.info.nodes, leaders)
-    if len(f"{INDENT}{event}, so {outcome}.") <= COLUMNS:
+    event = past_fault_clause(first.row, recording.info.nodes, leaders)
+    if len(faults) == 1 and len(f"{INDENT}{event}, so {outcome}.") <= COLUMNS:
         return f"{event}, so {outcome}"
-    cause = fault.row.fault
-    noun = f"the {cause.stop_kind}" if isinstance(cause, Crash) else cause.noun_phrase(None)
-    return f"because of {noun}, {outcome}"
+    nouns = [_noun_of(fault.row.fault) for fault in faults]
+    return f"because of {' and '.join(nouns)}, {outcome}" if len(set(nouns)) == len(nouns) else outcome
+
+
+def _noun_of(fault: Fault) -> str:
+    if not isinstance(fault, Crash):
+        return fault.noun_phrase(None)
+    return "the wiped disk" if fault.disk == "wipe" else f"the {fault.stop_kind}"
 
 
 def _tolerated_clause(run: StoredRun) -> str:

@@ -7,7 +7,7 @@ Here is one:
     latency-p50                 6 ms            6 ms          6 ms
     latency-p95                 6 ms        ≥ 902 ms          8 ms
     downtime        longest outage of the majority     0.21–0.24 s
-    failover-time   until a new leader was elected          0.18 s
+    failover-time   from a fault to the next leader         0.18 s
 """
 
 from chaosctl.analysis.facts.phases import ALL, BEFORE, FAULTS, Phases

@@ -18,7 +18,7 @@ from chaosctl.recording.files.search_documents import ColumnSummary, ComparedMet
 from chaosctl.reports.screen.answer import first_clause
 from chaosctl.reports.wording.formatting import PHASE_LABELS, slice_label
 from chaosctl.reports.wording.numbers import at_least_text, bounds_text, value_text
-from chaosctl.support.text import plural, printable
+from chaosctl.support.text import printable
 
 CLIENT_METRICS = ("downtime", "availability", "latency-p50", "latency-p95", "throughput")
 FELT_METRICS = (*ANOMALY_METRICS, *CLIENT_METRICS)
@@ -92,7 +92,7 @@ def _shared_availability(document: CompareDocument) -> list[str]:
     for row in document["metrics"]:
         if (row["metric"], row["phase"]) == ("availability", ALL) and not row["slice"] and all(row["values"]):
             lowest = min(_median(row, column) for column in range(len(row["values"])))
-            return [f"Clients felt no difference: at least {value_text(lowest, 'share')} of the requests succeeded."]
+            return [f"Clients felt no difference: about {value_text(lowest, 'share')} of the requests succeeded."]
     return []
 
 
@@ -166,7 +166,7 @@ def cell_text(row: ComparedMetric, column: int, seeds: int) -> str:
         text = bounds_text((value["lower_bound"], max(value["lower_bound"], value["upper_bound"])), unit)
     else:
         text = value_text(value["median"], unit)
-    return text if value["seeds"] == seeds else f"{text} in {value['seeds']} {plural(value['seeds'], 'seed')}"
+    return text if value["seeds"] == seeds else f"{text} ({value['seeds']} of {seeds} seeds)"
 
 
 def _contrast_sentence(
@@ -197,6 +197,12 @@ def worst_verdict(column: ColumnSummary) -> str:
     return next((each for each in ("error", "fail", "unknown", "pass") if each in column["verdicts"]), "error")
 
 
+def only_missed_limits(column: ColumnSummary) -> str:
+    """Return the metrics whose thresholds have failed a variant in which no check has failed, or else ""."""
+    has_only_metrics = worst_verdict(column) == "fail" and METRICS.keys() >= column["violated"].keys()
+    return ", ".join(column["violated"]) if has_only_metrics else ""
+
+
 def _worst_column(document: CompareDocument) -> int | None:
     """Return the number of the variant that most needs an explanation, or None if all have passed as expected."""
     severities = [_severity(column) for column in document["columns"]]
@@ -221,8 +227,9 @@ def _verdict_sentence(column: ColumnSummary, name: str, seeds: int) -> str:
         return f"{name} crashed a worker process: {first_clause(reason)}."
     if verdict == "pass":
         return f"{name} is expected to fail, but these faults exposed no bug in it."
-    if verdict == "fail" and column["violated"] and METRICS.keys() >= column["violated"].keys():
-        return f"{name} missed its threshold on {', '.join(column['violated'])}."
+    if missed := only_missed_limits(column):
+        is_intact = not any(map(measures_damage, column["violated"]))
+        return f"{name} {'passed its checks of the data, but ' if is_intact else ''}missed its limit on {missed}."
     example = column["why"][verdict]
     why = example["why"]
     for check in column["violated"]:  # The gate names them.

@@ -41,6 +41,7 @@ from chaosctl.reports.searches.compare_answer import (
     Contrast,
     answer_of,
     cell_text,
+    only_missed_limits,
     worst_verdict,
 )
 from chaosctl.reports.wording.formatting import SLICE_LABELS, join_nonempty
@@ -154,7 +155,8 @@ def _gate_line(name: str, column: ColumnSummary) -> GateLine:
     if verdict == "unknown":
         return GateLine(Verdict.UNKNOWN, name, join_nonempty(" ", "unknown", how_often))
     if verdict == "fail":
-        failed = join_nonempty(" ", "failed", listed(list(column["violated"]), MAX_CHECKS_WIDTH), how_often)
+        verb = "missed the limit on" if only_missed_limits(column) else "failed"
+        failed = join_nonempty(" ", verb, listed(list(column["violated"]), MAX_CHECKS_WIDTH), how_often)
         return GateLine(Verdict.FAIL, name, failed if column["exit_code"] else f"{failed}, as expected")
     if column["exit_code"]:
         return GateLine(Verdict.FAIL, name, "passed, but is expected to fail")
@@ -239,7 +241,8 @@ def main_rows(document: CompareDocument, told: Sequence[Contrast] = ()) -> list[
 def _parts_of_named_metrics(document: CompareDocument) -> list[ComparedMetric]:
     """Return the slices first. Within those and the others, the whole run comes before the faults."""
     named = [row for row in document["metrics"] if row["metric"] in document["named_metrics"]]
-    rows = filter(is_shown_on_request, named)
+    # The downtime during faults only repeats that of the whole run, with other bounds.
+    rows = [row for row in named if is_shown_on_request(row) and (row["slice"] or row["metric"] != "downtime")]
     return sorted(rows, key=lambda row: (not row["slice"], row["phase"] != ALL, row["phase"] != FAULTS))
 
 

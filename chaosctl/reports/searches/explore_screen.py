@@ -1,7 +1,7 @@
 """The screen of `chaosctl explore` for a pattern or a service: the run that it has found, or else what it has tried.
 
     ✓ NO BUG FOUND  paxos  ·  paxos, 5 nodes, simulated
-      None of 7 runs failed, with faults that chaosctl chose. A longer search may still find a bug.
+      7 of 7 runs passed. chaosctl chose their faults, and a longer search may still find a bug.
 
     ✓ 9 checks         no violation
       tried            3 runs with a single fault
@@ -40,17 +40,11 @@ OWN_FAULTS = "the faults of your file as written"
 LONGER_MINUTES = 10
 
 
-NO_PROOF = "A longer search may still find a bug."
-
-
 def explore_screen(document: SweepDocument, folder: Path, *, show_all: bool = False) -> Screen:
     """Return the screen of an exploration. `show_all` adds what the seeds varied, and all that no run has reached."""
-    passed = f"None of {counted(document['seeds'], 'run')} failed, with faults that chaosctl chose"
-    if "progress" in document["passed_checks"]:
-        passed += ": no check found wrong data, or a system that stayed down"
     screen = Screen(
         headline=headline_of_search(document, "NO BUG FOUND", "FOUND A BUG"),
-        answer=printable(sweep_screen.trouble_answer(document, folder) or f"{passed}. {NO_PROOF}"),
+        answer=printable(sweep_screen.trouble_answer(document, folder) or _passed_answer(document)),
         gate=[*sweep_screen.gate_of_runs(document), *_coverage_lines(document)],
         steps=sweep_screen.error_steps(document),
         notes=list(sweep_screen.notes_on_runs(document, show_all=show_all)),
@@ -92,6 +86,15 @@ def _with_finding(search: Screen, document: SweepDocument, run: StoredRun, folde
         notes=[*notes, *of_run.notes],
         commands=[*commands, report_command(folder)],
     )
+
+
+def _passed_answer(document: SweepDocument) -> str:
+    runs = f"{document['passed']:,} of {counted(document['seeds'], 'run')} passed"
+    if "progress" in document["passed_checks"]:
+        runs += ": no check found wrong data, and the system recovered"
+    if undecided := document["seeds"] - document["passed"]:
+        return f"{runs}. None failed, but {undecided:,} proved nothing, and a longer search may still find a bug."
+    return f"{runs}. chaosctl chose their faults, and a longer search may still find a bug."
 
 
 def _longer_command(document: SweepDocument) -> Iterator[NextCommand]:

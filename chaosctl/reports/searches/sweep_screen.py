@@ -135,7 +135,7 @@ def _clients_sentence(document: SweepDocument) -> str:
     share = _cell(document, "availability/all", "min")
     has_failures = metrics["availability/all"]["min"] < 1
     if not metrics["downtime/all"]["max"]:
-        return f"The system stayed up, and at least {share} of the requests succeeded in each seed."
+        return f"The system stayed up, and {share} of the requests succeeded in the worst seed."
     outage = f"The longest downtime was {_cell(document, 'downtime/all', 'max')}"
     if has_failures:
         return f"{outage}, and {share} of the requests succeeded in the worst seed."
@@ -155,7 +155,7 @@ def gate_of_runs(document: SweepDocument) -> list[GateLine]:
         lines[MAX_FAILED_CHECKS:] = [GateLine(Verdict.FAIL, f"{len(others)} more failed", listed(others))]
     lines += [threshold_line(document, threshold) for threshold in document["thresholds"] if threshold["is_tried"]]
     if unknown := document["unknown"]:
-        why = printable(first_clause(unknown[0]["why"]).removeprefix(f"{unknown[0]['cause']}: "))
+        why = printable(first_clause(unknown[0]["why"]).removeprefix(f"{unknown[0]['cause']}: ").partition(": ")[0])
         lines.append(GateLine(Verdict.UNKNOWN, f"{_runs_text(document, _count(unknown))} undecided", why))
     if passed := document["passed_checks"]:
         lines.append(GateLine(Verdict.PASS, counted(len(passed), "other check" if failed else "check"), "no violation"))

@@ -27,7 +27,11 @@ BUGS = {
     "paxos/accept-any": ["n2>n3 promise 1.n3", r"n1>n2 accept 1.n1.*\(.*late", "n2 accepts 1.n1"],
     "quorum-register/local-timestamp": ["n1,n3>n2 query ok, value 2", r"n2>\S+ update, value 3, timestamp \[1 "],
     "split-brain/no-fencing": [r"n4>\S+ prepare, term 13", r"n5>\S+ append, term 9 \(.*late", "n5>client ok"],
-    "two-phase-commit/presume-commit": ["n2>n1 query the decision", "n1 finds no decision, presumes commit", "n2 commits"],
+    "two-phase-commit/presume-commit": [
+        "n2>n1 query the decision",
+        "n1 finds no decision, presumes commit",
+        "n2 commits",
+    ],
 }
 """The rows that follow from the source of each broken variant, in this order."""
 

@@ -71,7 +71,7 @@ LEADER_WORKERS = Pattern(
     },
     failover_group=lambda placement: placement["supervisor"],
     target_words=STANDBY_WORDS,
-    cost_metrics={"failover-time": "until there was a leader again", "duplicate-executions": "extra runs of a task"},
+    cost_metrics={"failover-time": "from a fault to the next leader", "duplicate-executions": "extra runs of a task"},
     options=LeaderWorkersOptions,
     placement=place_roles,
     leader_event="became_leader",
