@@ -250,7 +250,7 @@ COUNTS = {
     "read stale by more than (.*) s": Recount.outdated_stock,
     "read stale": Recount.stale_reads,
     "acknowledged write lost": Recount.lost_writes,
-    "acknowledged write on (?:the leader|most nodes), but missing on (.*)": lambda run, nodes: len(
+    "acknowledged write still missing on (.*) at the end": lambda run, nodes: len(
         run.missing_at_end(*nodes.split(" or ")) - run.missing_at_end("n1")
     ),
     "hinted write never handed off to (.*)": lambda run, node: len(run.missing_at_end(node)),

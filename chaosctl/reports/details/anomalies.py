@@ -256,9 +256,7 @@ def _counted_anomalies(run: StoredRun) -> dict[CountedAnomaly, Damage]:
     if lost and (visibility := visibility_of(run.recording)).unreplicated:
         acknowledged_ns = (write.call.ended_ns for write in visibility.unreplicated)
         nodes = " or ".join(sorted(visibility.lagging_nodes))
-        damage = Damage.of_cases(
-            acknowledged_ns, f"acknowledged {_noun(run)}", f"on {visibility.holders}, but missing on {nodes}"
-        )
+        damage = Damage.of_cases(acknowledged_ns, f"acknowledged {_noun(run)}", f"still missing on {nodes} at the end")
         if visibility.is_guess:
             damage = replace(damage, is_lower_bound=True, times_ns=())
         counted["unreplicated-writes"] = damage

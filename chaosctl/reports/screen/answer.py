@@ -15,6 +15,7 @@ from msgspec.structs import replace
 from chaosctl.analysis.checks import DURABILITY
 from chaosctl.analysis.checks.consensus.stale_leaders import Fencing
 from chaosctl.analysis.facts.phases import FaultPeriod, Phases
+from chaosctl.analysis.facts.visibility import visibility_of
 from chaosctl.analysis.metrics import measures_damage
 from chaosctl.analysis.verdict.checking import skipped_checks
 from chaosctl.analysis.verdict.losses import losses_of
@@ -130,6 +131,8 @@ def _sentence(recording: Recording, clause: str) -> str:
 def data_clause(run: StoredRun) -> str:
     """Return what happened to the data: its gravest damage, or a violated invariant, or what the checks have shown."""
     anomaly = main_anomaly(run)
+    if anomaly and anomaly.damage and anomaly.counted_as == "unreplicated-writes":
+        return f"{_damage_clause(anomaly.damage)}, although present on {visibility_of(run.recording).holders}"
     if anomaly and anomaly.damage:
         causes = causes_of_anomaly(run, anomaly)
         if 0 < len(causes) <= MAX_CAUSES and _explains_all(run, anomaly.damage, anomaly.counted_as):
@@ -220,9 +223,13 @@ def _consistent_data_clause(run: StoredRun) -> str:
     if may_hide_loss(run) or DURABILITY in skipped_checks(run.recording):
         return "no response was wrong, but a lost write could have gone unnoticed"
     if (fractured := overall_value(run, "fractured-reads")) and fractured.value:
-        share = measured_text(run, "fractured-reads", fractured)
-        return f"{CONSISTENT_IN_THE_END}, but {share} of the reads saw a partial commit, as designed"
+        return partial_reads_clause(measured_text(run, "fractured-reads", fractured))
     return CONSISTENT
+
+
+def partial_reads_clause(share: str) -> str:
+    """Return what happened to the data of a design that passes although it shows partial commits."""
+    return f"{CONSISTENT_IN_THE_END}, but {share} of the reads saw a partial commit, as designed"
 
 
 def _leaders_clause(run: StoredRun) -> str:

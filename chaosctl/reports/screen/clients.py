@@ -48,8 +48,8 @@ def clients_clause(run: StoredRun) -> str:
     outage, failures = outage_clause(run), _failures_clause(run)
     if not outage:
         return join_nonempty(", but ", requests_clause(run), "" if failures else _latency_clause(run))
-    if _worse_local_outage(run.recording):  # Two outages fill the sentence.
-        return outage
+    if _worse_local_outage(run.recording):
+        return join_nonempty("; ", outage, failures)
     if failures:
         return f"{outage}, and {failures}"
     return f"{outage}, but requests waited, and none failed{_exception_for(run.recording)}"
@@ -118,19 +118,30 @@ def outage_clause(run: StoredRun) -> str:
     if recording.info.load.is_scripted:
         return ""
     system, local = downtime_subject(recording), _worse_local_outage(recording)
-    predicate = _downtime_predicate(run)
-    if local is None:
-        return f"{system} {predicate}" if predicate else ""
+    longest = longest_outage(recording)
+    if longest is None:
+        return f"{system} stayed up, but {_local_outage_clause(recording, local)}" if local else ""
 
+    kind = f'for "{longest.f}" requests, ' if longest.f else ""
+    clause = f"{kind}{system} was down for {_length_of_longest_outage(run)}"
+    if local is None:
+        return clause
+    if local.outage.f not in ("", longest.f):
+        return f"{clause}, and {_local_outage_clause(recording, local)}"
+    return f"{clause}, and {_victims_of(recording, local)} for {outage_text(recording, [local.outage])}"
+
+
+def _local_outage_clause(recording: Recording, local: ListedOutage) -> str:
+    verb = "had to wait for" if all(call.is_in_time for call in local.outage.missed) else "had an outage of"
+    kind = f' for "{local.outage.f}" requests' if local.outage.f else ""
+    return f"{_victims_of(recording, local)} {verb} {outage_text(recording, [local.outage])}{kind}"
+
+
+def _victims_of(recording: Recording, local: ListedOutage) -> str:
+    if _is_of_minority(recording, local.outage):
+        return "the minority"
     homes = [home for home in (*recording.info.nodes, *recording.info.regions) if home in local.homes]
-    victims = "the minority" if _is_of_minority(recording, local.outage) else f"the clients of {name_nodes(homes)}"
-    length = outage_text(recording, [local.outage])
-    if predicate:
-        return f"{system} {predicate}, and {victims} for {length}"
-    kind = f' for "{local.outage.f}"' if local.outage.f else ""
-    if all(call.is_in_time for call in local.outage.missed):
-        return f"{system} stayed up, but {victims} had to wait for {length}{kind}"
-    return f"{system} stayed up, but {victims} had an outage of {length}{kind}"
+    return f"the clients of {name_nodes(homes)}"
 
 
 def downtime_subject(recording: Recording) -> str:
@@ -163,15 +174,11 @@ def _is_of_minority(recording: Recording, outage: OutageEstimate) -> bool:
     return has_sides and outage in cut_off_outages(recording)
 
 
-def _downtime_predicate(run: StoredRun) -> str:
-    """Return "was down for 0.2 s", or "was down for 0.2 s in the longest of 3 outages", or "" without an outage."""
-    longest = longest_outage(run.recording)
-    if longest is None:
-        return ""
-    state = f'served no "{longest.f}" request' if longest.f else "was down"
+def _length_of_longest_outage(run: StoredRun) -> str:
+    """Return "0.2 s", or "0.2 s in the longest of 3 outages"."""
     count = len(counted_outages(run.recording))
     which = _step_of_longest_outage(run.recording) or (f"in the longest of {count} outages" if count > 1 else "")
-    return join_nonempty(" ", state, "for", _downtime_text(run), which)
+    return join_nonempty(" ", _downtime_text(run), which)
 
 
 def _step_of_longest_outage(recording: Recording) -> str:

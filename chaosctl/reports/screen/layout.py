@@ -110,6 +110,7 @@ def _answer_lines(answer: str, symbols: Symbols, *, is_whole: bool) -> list[Text
     """Begin each sentence on a new line, unless both fit on one, or that would take too many lines."""
     limit = sys.maxsize if is_whole else MAX_ANSWER_LINES
     width = COLUMNS - len(INDENT)
+    answer = re.sub(r"(?<=\d) of (?=\d)", "\N{NO-BREAK SPACE}of\N{NO-BREAK SPACE}", answer)
     lines = _wrap(answer, width, symbols, limit)
     by_sentence = []
     for sentence in re.split(r"(?<=\.) ", answer):

@@ -82,17 +82,17 @@ def answer_of(document: CompareDocument, names: Sequence[str]) -> Conclusion:
         seconds = _counterparts(ranked, named)[:1]
         told = [ranked[0], *seconds]
     sentences = [_contrast_sentence(each, document, names, is_reversal=each.better == loser) for each in seconds]
-    if not sentences and not any(each.metric in CLIENT_METRICS for each in ranked):
+    if not sentences and not any(each.metric in ("downtime", "availability") for each in ranked):
         sentences = _shared_availability(document)
     return Conclusion(printable(" ".join([opening, *sentences])), told)
 
 
 def _shared_availability(document: CompareDocument) -> list[str]:
-    """Return a sentence on what clients got, for variants between which they could feel no difference."""
+    """Return a sentence on what clients got, for variants whose availability does not differ."""
     for row in document["metrics"]:
         if (row["metric"], row["phase"]) == ("availability", ALL) and not row["slice"] and all(row["values"]):
             lowest = min(_median(row, column) for column in range(len(row["values"])))
-            return [f"Clients felt no difference: about {value_text(lowest, 'share')} of the requests succeeded."]
+            return [f"With each variant, about {value_text(lowest, 'share')} of the requests succeeded."]
     return []
 
 

@@ -62,6 +62,8 @@ HEADLINES = {
 
 PASSED = "passed every check of the data"
 
+ALLOWED_ANOMALIES = {"fractured-reads": "fractured-reads, which see a commit before all nodes have it"}
+
 DETAILS_FILE = "table.txt"
 
 MAX_NAME_WIDTH = 32
@@ -226,6 +228,8 @@ def main_rows(document: CompareDocument, told: Sequence[Contrast] = ()) -> list[
     totals = {row["metric"]: row for row in document["metrics"] if row["phase"] == ALL and not row["slice"]}
     rows = [totals[name] for name in named if name in totals]
     rows += [contrast.row for contrast in told]
+    if "availability" in totals:  # It tells what clients got, even if that is the same for all variants.
+        rows.append(totals["availability"])
     if named:
         rows += filter(_differs, _parts_of_named_metrics(document))
     else:
@@ -295,8 +299,8 @@ def row_label(row: ComparedMetric) -> str:
 def _notes(document: CompareDocument, names: Sequence[str], told: Sequence[Contrast]) -> Iterator[NoteLine]:
     for text in document["unexcused"]:
         yield NoteLine("Why", text)
-    if allowed := _allowed_anomalies(document):
-        yield NoteLine("Allowed", f"{' and '.join(allowed)}: the design or the file permits them")
+    for metric in _allowed_anomalies(document):
+        yield NoteLine("Allowed", ALLOWED_ANOMALIES.get(metric, f"{metric}, which no check of this design forbids"))
     seeds, needed = document["seeds"], document["seeds_needed"]
     for name in document["named_metrics"]:
         if all(row["metric"] != name for row in document["metrics"]):

@@ -28,7 +28,7 @@ from chaosctl.recording.files.measurements import MetricKey
 from chaosctl.recording.files.search_documents import SeedGroup, SweepDocument, SweptThreshold
 from chaosctl.recording.files.verdict_document import Verdict
 from chaosctl.reports.details.anomalies import main_anomaly
-from chaosctl.reports.screen.answer import data_clause, first_clause
+from chaosctl.reports.screen.answer import data_clause, first_clause, partial_reads_clause
 from chaosctl.reports.screen.blocks import GateLine, NextCommand, NoteLine, Screen, StepLine, ValueTable
 from chaosctl.reports.screen.gate import NO_THRESHOLDS, injected_line, listed
 from chaosctl.reports.screen.table import METRICS_BY_PHASE
@@ -40,7 +40,7 @@ from chaosctl.reports.searches.search_screen import (
     kept_run,
     report_command,
 )
-from chaosctl.reports.wording.numbers import at_least_text, bounds_text
+from chaosctl.reports.wording.numbers import at_least_text, bounds_text, in_one_notation
 from chaosctl.reports.wording.threshold_text import missed_limit_text, threshold_text
 from chaosctl.support.errors import ExitCode
 from chaosctl.support.text import printable, shell_argument
@@ -121,6 +121,8 @@ def _passed_answer(document: SweepDocument) -> str:
     data = f"{document['passed']:,} of {_runs_text(document, document['seeds'])} passed"
     if damage := _damage_metrics(document):
         data += f", but {damage[0]} reached {_cell(document, f'{damage[0]}/all', 'max')}"
+    elif document["metrics"].get("fractured-reads/all", {}).get("max"):
+        data += f": {partial_reads_clause('up to ' + _cell(document, 'fractured-reads/all', 'max'))}"
     elif document["passed_checks"]:
         data += ", with no write lost" if DURABILITY in document["passed_checks"] else ", and no check found wrong data"
     return f"{data}. {_clients_sentence(document)}".rstrip()
@@ -197,7 +199,7 @@ def _table(document: SweepDocument) -> ValueTable | None:
     for metric in dict.fromkeys([*_damage_metrics(document), *METRICS_BY_PHASE, "downtime", *document["highlight"]]):
         if spread := document["metrics"].get(f"{metric}/all"):
             cells = [_cell(document, f"{metric}/all", quantile) for quantile in _best_to_worst(spread)]
-            rows.append([printable(metric), *cells])
+            rows.append([printable(metric), *in_one_notation(cells)])
     return ValueTable(("best", "median", "worst"), rows) if rows else None
 
 

@@ -47,6 +47,12 @@ def bounds_text(bounds: Sequence[float], unit: str, limits: Collection[float] = 
     return _with_unit(f"{_digits(low, unit, limits, math.floor)}–{high_digits}", unit)
 
 
+def in_one_notation(cells: Sequence[str]) -> list[str]:
+    """Return a row in which "< 0.3 s" is "0–0.3 s" if another cell is a range, so that the two can be compared."""
+    has_range = any("–" in cell for cell in cells)
+    return [cell.replace("< ", "0–") if has_range else cell for cell in cells]
+
+
 def median_text(median: float, unit: str, upper_bound: float, limits: Collection[float] = ()) -> str:
     """Return the median of several runs. If they saw no outage, `upper_bound` is what they could have missed."""
     if not median:
