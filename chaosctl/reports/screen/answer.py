@@ -237,12 +237,12 @@ def _leaders_clause(run: StoredRun) -> str:
     if overlap and overlap.value:
         if any(threshold.result is Verdict.FAIL for threshold in run.thresholds):  # It would seem to be the cause.
             return NOTHING_WRONG
-        outcome = "but the stale one was fenced" if _is_fenced(run) else "which no check forbids"
+        outcome = "but the stale one did no work" if _has_idle_stale_leader(run) else "which no check forbids"
         return f"two nodes claimed to be leader for {measured_text(run, 'dual-leader-time', overlap)}, {outcome}"
     return "there were never two leaders at once" if overlap and not overlap.is_lower_bound else ""
 
 
-def _is_fenced(run: StoredRun) -> bool:
+def _has_idle_stale_leader(run: StoredRun) -> bool:
     return f"no {Fencing.anomaly.text}" in ruled_out_anomalies(run)
 
 
@@ -269,8 +269,8 @@ def _missed_limit(run: StoredRun) -> ThresholdResult | None:
 def _clauses_of_missed_limit(run: StoredRun, missed: ThresholdResult) -> list[str]:
     """Tell the missed limit in the sentence to which it belongs, or else after the data."""
     clause = _missed_threshold_clause(run, missed)
-    if missed.metric == "dual-leader-time" and _is_fenced(run):
-        return [f"{clause}, but the stale leader was fenced", clients_clause(run)]
+    if missed.metric == "dual-leader-time" and _has_idle_stale_leader(run):
+        return [f"{clause}, but the stale leader did no work", clients_clause(run)]
     if measures_damage(missed.metric):
         return [clause, clients_clause(run)]
     if missed.metric == "downtime":

@@ -61,7 +61,7 @@ def brief_clauses(run: StoredRun) -> list[str]:
     if not counted_outages(run.recording):
         return [f"{availability} succeeded"] if availability else []
     if not _failures_clause(run):
-        return [f"waited out {_downtime_text(run)} of downtime"]
+        return [f"downtime {_downtime_text(run)}", "waited out"]
     return [f"downtime {_downtime_text(run)}", f"{availability} succeeded"]
 
 
