@@ -149,6 +149,11 @@ def join(steps: Iterable[Step], within_ns: int = MAX_JOINED_NS) -> list[Step]:
     return rows
 
 
+def actors_of(step: Step) -> tuple[str, ...]:
+    """Return the lifelines that take a step."""
+    return step.senders if isinstance(step, Arrow) else step.lifelines
+
+
 def changes_situation(step: Step) -> bool:
     """Return whether a step changes the situation, as a fault or a new leader does."""
     return isinstance(step, Note) and step.kind != "event"
@@ -182,8 +187,7 @@ def _add_step(rows: list[Step], step: Step, within_ns: int) -> None:
         if step.time_ns - row.time_ns > within_ns:
             break
         if joined := _joined(row, step):
-            actors = step.senders if isinstance(step, Arrow) else step.lifelines
-            acted_ns = tuple((name, step.time_ns) for name in actors)
+            acted_ns = tuple((name, step.time_ns) for name in actors_of(step))
             rows[position] = replace(joined, joined_ns=row.joined_ns + acted_ns)
             return
         if _may_have_caused(row, step):
@@ -193,7 +197,7 @@ def _add_step(rows: list[Step], step: Step, within_ns: int) -> None:
 
 def _may_have_caused(row: Step, step: Step) -> bool:
     """Return whether a row concerns a node that takes a later step, so that the two must keep their order."""
-    actors = step.senders if isinstance(step, Arrow) else step.lifelines
+    actors = actors_of(step)
     # An arrow concerns its receivers only once it has arrived.
     concerned = row.senders if isinstance(row, Arrow) and row.arrived_ns > step.time_ns else row.lifelines
     concerns_everyone = changes_situation(row) or not actors  # A note without lifelines is about the whole system.

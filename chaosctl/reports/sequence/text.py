@@ -11,16 +11,18 @@ stands in its arrow if it fits there, and otherwise beside it. Columns count fro
 """
 
 import re
+from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from itertools import pairwise, zip_longest
 from textwrap import wrap
 
 from chaosctl.analysis.facts.request_flow import CLIENT
 from chaosctl.reports.sequence.diagram import Diagram, DiagramRow, Lifeline
+from chaosctl.reports.sequence.sentences import has_shaft, in_rows, sentence_of
 from chaosctl.reports.sequence.steps import Arrow, Note
-from chaosctl.reports.wording.formatting import time_text
+from chaosctl.reports.wording.formatting import glue_units, time_text
 from chaosctl.reports.wording.symbols import UNICODE, Symbols
-from chaosctl.support.text import printable
+from chaosctl.support.text import printable, wrap_words
 
 MAX_SPACING = 26
 MIN_SPACING = 4
@@ -63,33 +65,42 @@ def diagram_lines(diagram: Diagram, symbols: Symbols, width: int) -> list[str]:
     return [_in_symbols(line, symbols).rstrip() for line in lines]
 
 
-def narrow_lines(diagram: Diagram, rows: Sequence[DiagramRow], symbols: Symbols) -> tuple[str, list[tuple[str, str]]]:
-    """Draw rows on narrow lifelines and without words, so that the caller can put its own text beside them.
-
-    Returns a heading with the names of the lifelines, and two strings for each row. The first has the row's arrow or
-    note. The second has only the lifelines, for when the caller's text takes more lines. All have the same width.
-    """
-    names = _initials([printable(name) for name, _ in diagram.lifelines])
+def trace_lines(trace: Diagram, symbols: Symbols, width: int) -> Iterator[str]:
+    """Yield a heading, and the sentences of a trace beside narrow lifelines. A "!" in the margin marks evidence."""
+    names = _initials([printable(name) for name, _ in trace.lifelines])
+    nodes = [lifeline.name for lifeline in trace.lifelines if not lifeline.is_client]
     spacing = max(2, *map(len, names)) + 1
-    width = spacing * len(names)
-    layout = _Layout(diagram, width, spacing)
+    layout = _Layout(trace, width, spacing)
+    rows = {row.step: row for row in trace.rows()}
+    time_column = spacing * len(names) + 1
+    text_column = time_column + len(time_text(trace.steps[-1].time_ns))  # A gap takes the place of the unit.
 
-    def text(line: _Line) -> str:
-        return _in_symbols(str(line)[:width], symbols)
+    def wrapped(text: str) -> list[str]:
+        return wrap_words(glue_units(text), max(WORDS_COLUMNS, width - text_column))
 
-    heading = "".join(name.ljust(spacing) for name in names)
-    return heading, [(text(layout.without_words(row)), text(layout.lifelines(row))) for row in rows]
+    def beside(drawing: str, time: str, text: str, below: str) -> Iterator[str]:
+        first = drawing[:time_column] + time.rjust(text_column - time_column - 2)
+        for left, line in zip_longest([first], wrapped(text), fillvalue=""):
+            whole = (left or below)[:text_column].ljust(text_column) + line
+            yield _in_symbols(whole, symbols).replace("\N{NO-BREAK SPACE}", " ").rstrip()
+
+    yield from beside("  " + "".join(name.ljust(spacing) for name in names), "sec", _legend(trace), "")
+    for steps in in_rows(trace.steps, lambda steps: len(wrapped(sentence_of(steps, nodes)))):
+        row = rows[max(steps, key=has_shaft)]
+        drawing = f"{'!' if row.step.is_evidence else ' '} {layout.without_words(row)}"
+        time = time_text(row.step.time_ns).removesuffix(" s")
+        yield from beside(drawing, time, sentence_of(steps, nodes), f"  {layout.lifelines(rows[steps[-1]])}")
 
 
-def narrow_legend(rows: Sequence[DiagramRow], symbols: Symbols) -> list[str]:
-    """Return the legend for `narrow_lines`: the signs that occur in these rows."""
-    is_used = {
-        "┃ leader": any("leader" in row.statuses for row in rows),
-        "┊ paused": any("paused" in row.statuses for row in rows),
-        "╏ partition": any(row.is_split for row in rows),
-        "─✗ lost message": any(isinstance(row.step, Arrow) and row.step.lost for row in rows),
-    }
-    return [_in_symbols(words, symbols) for words in is_used if is_used[words]]
+def _legend(trace: Diagram) -> str:
+    """Return the roles of the nodes, and the signs that occur: "(n1: coordinator; n2, n3: participant; ┊ paused)"."""
+    nodes_by_roles = defaultdict(list)
+    for name, roles in trace.lifelines:
+        nodes_by_roles[roles].append(name)
+    casts = [f"{', '.join(nodes)}: {', '.join(roles)}" for roles, nodes in nodes_by_roles.items() if roles]
+    statuses = {status for row in trace.rows() for status in row.statuses}
+    signs = [f"{SIGN_BY_STATUS[status]} {status}" for status in ("leader", "paused") if status in statuses]
+    return printable(f"({'; '.join([*casts, *signs])})") if casts or signs else ""
 
 
 def _in_symbols(text: str, symbols: Symbols) -> str:

@@ -8,7 +8,8 @@ need, so a trace leaves out only these:
 - *Repeats*: steps that equal an earlier one, and that lead to nothing new. Of rounds that differ only in a counter, as
   the renewals of a lease do, the last one stays, because later steps rely on it.
 - The messages of the *start-up*, which ends with the first fault or request. Its events show the state that it leaves.
-- Heartbeats and polls, but for those that a step reacts to, and the last ones of a node before its evidence.
+- Heartbeats and polls, but for those that a step reacts to, and the last ones of a node before its evidence. With a
+  prompt response they take one row if one of the two has no fields: "replicate view=3 (replicate_ok)".
 - The work for other operations than those of the evidence, where the failure does not need it: see `_unneeded`.
 - If more than MAX_ROWS remain, those farthest from the evidence, its causes and the faults. A fold counts them.
 """
@@ -37,17 +38,17 @@ from chaosctl.reports.sequence.excerpt.logs import ExcerptLogs
 from chaosctl.reports.sequence.excerpt.scope import ExcerptScope, scope_of_failure, with_earlier_faults
 from chaosctl.reports.sequence.excerpt.trail import Trail
 from chaosctl.reports.sequence.notes import Notes, event_kind
+from chaosctl.reports.sequence.sentences import instant_of
 from chaosctl.reports.sequence.steps import Arrow, Note, Step, StepRank, join
-from chaosctl.reports.sequence.threads import Action, Delivered, Emitted, Entry, TracedMessage, threads_of
+from chaosctl.reports.sequence.threads import MIN_LATE_NS, Action, Delivered, Emitted, Entry, TracedMessage, threads_of
 from chaosctl.reports.sequence.tracing import MIN_PERIODIC_ROUNDS
 from chaosctl.reports.sequence.words import (
     ENVELOPE_FIELDS,
-    FSYNCED,
     full_event_words,
     full_message_words,
     request_words,
 )
-from chaosctl.reports.wording.formatting import join_nonempty, time_text
+from chaosctl.reports.wording.formatting import time_text
 from chaosctl.support.text import printable
 from chaosctl.support.units import END_OF_TIME, to_ns
 
@@ -80,6 +81,8 @@ class TraceSteps:
         # If the check has waited in vain, a step is missing, and any other step may show what happened instead.
         if self._cited and not self._evidence[0].is_overdue:
             self._past = _CausalPast(self._cited | self._audits | self._causes, entries)
+        self._responses = dict(_prompt_responses(self._actions))
+        self._acknowledgements = {key: each for key, each in self._responses.items() if not _has_arguments(each)}
         self._shown, self._repeated = self._choose_steps(run, entries)
         self._triggers = {action.row.cause for action in self._shown}
         self._overtaken = _overtaken(entries, self._shown)
@@ -97,8 +100,14 @@ class TraceSteps:
         unneeded.update(self._healthy_work(run.experiment.generated.healthy_load))
         news = {action for action, stand_in in stand_ins.items() if action is stand_in} - heartbeats - unneeded
         news |= _last_heartbeats(heartbeats, self._cited - self._audits, entries)
-        shown = (_with_their_triggers(news, self._actions) - unneeded) | self._causes | self._cited | self._audits
+        shown = self._with_one_row_per_poll(_with_their_triggers(news, self._actions) - unneeded)
+        shown |= self._causes | self._cited | self._audits
         return shown, {stand_in for action, stand_in in stand_ins.items() if action not in shown}
+
+    def _with_one_row_per_poll(self, actions: set[Action]) -> set[Action]:
+        """Drop, of each heartbeat or poll and its prompt response, one that has no fields. The other stands for it."""
+        kept = actions - {request for request in self._responses if not _has_arguments(request)}
+        return kept - {response for request, response in self._acknowledgements.items() if request in kept}
 
     def _may_have_mattered(self, action: Action, past: "_CausalPast") -> bool:
         """Return whether an action precedes the evidence, and if it is a message, whether its fate may have counted."""
@@ -131,7 +140,8 @@ class TraceSteps:
             case Emitted() if entry in self._shown:
                 yield self._of_event(entry)
             case TracedMessage() if entry in self._shown:
-                yield from self._of_departure(entry)
+                if _has_arguments(entry) or not self._is_final_request(entry):  # Otherwise the response says all.
+                    yield self._of_message(entry)
             case Delivered() if entry.message in self._shown:
                 yield from self._of_arrival(entry)
 
@@ -180,6 +190,9 @@ class TraceSteps:
     def _has_client(self, action: Action) -> bool:
         return isinstance(action, TracedMessage) and not {action.sender, action.receiver}.issubset(self._info.nodes)
 
+    def _is_final_request(self, action: Action) -> bool:
+        return action.thread in self._final_reads and action.node not in self._info.nodes
+
     def _unneeded(self) -> Iterator[Action]:
         """Yield the actions that cannot explain the failure. None belongs to an operation of the evidence."""
         reads_ns = [action.row.time for action in self._actions if action.thread in self._final_reads]
@@ -192,7 +205,7 @@ class TraceSteps:
     def _healthy_work(self, healthy_load_s: Sequence[float]) -> list[Action]:
         """Return what the nodes did during the healthy load (search/shrink/regression.py), if that is no evidence.
 
-        If a final read is evidence, the requests stay, because its data shows them.
+        If a final read of all data is evidence, the requests stay, because its response shows their effects.
         """
         if not healthy_load_s:
             return []
@@ -203,9 +216,9 @@ class TraceSteps:
         if not (self._cited | self._causes).isdisjoint(during):
             return []
         work = [action for action in during if action.thread not in self._threads]
-        if self._cited_calls.isdisjoint(self._final_reads):
+        if all(_has_arguments(read) for read in self._cited if self._is_final_request(read)):
             return work
-        return [action for action in work if not self._has_client(action)]
+        return [action for action in work if action.node in self._info.nodes]
 
     def _final_audits(self, recording: Recording) -> Iterator[Action]:
         """Yield the responses to all final audits if one is cited, because the wrong balance may be in any of them."""
@@ -235,17 +248,6 @@ class TraceSteps:
             rank=self._rank_of(event),
         )
 
-    def _of_departure(self, message: TracedMessage) -> Iterator[Step]:
-        """Yield an arrow, or a note if one role of a node sends the message to another role of the same node."""
-        arrow = self._of_message(message)
-        if arrow.senders == (CLIENT,) and message.thread in self._final_reads and not _has_arguments(message):
-            return  # The response says all.
-        if not _stays_in_node(message):
-            yield arrow
-        elif not message.is_periodic or arrow.rank == StepRank.ESSENTIAL:
-            note = Note(time_ns=arrow.time_ns, lifelines=arrow.senders, text=f"to itself: {arrow.text}")
-            yield replace(note, is_evidence=arrow.is_evidence, rank=arrow.rank)
-
     def _of_message(self, message: TracedMessage) -> Arrow:
         sender, receiver = (end if end in self._info.nodes else CLIENT for end in (message.sender, message.receiver))
         remarks = []
@@ -253,6 +255,8 @@ class TraceSteps:
             remarks.append(f"arrives {time_text(message.delivered_ns or 0)}")
         elif message.delivered_ns is None and not message.lost_because:
             remarks.append("never arrives")
+        elif message in self._acknowledgements:
+            remarks.append(printable(self._acknowledgements[message].name))
         if message in self._repeated and not message.is_periodic:
             remarks.append("repeats")
         client = ""
@@ -318,7 +322,7 @@ class TraceSteps:
 
 def fitted(steps: Sequence[Step]) -> list[Step]:
     """Join equal steps of several nodes, and fold all but the MAX_ROWS that are nearest to a turning point."""
-    rows = _with_one_row_per_instant(join(steps))
+    rows = join(steps)
     turning_points = [position for position, row in enumerate(rows) if row.rank.is_turning_point] or [0]
 
     def remoteness(position: int) -> tuple[StepRank, int]:
@@ -326,54 +330,17 @@ def fitted(steps: Sequence[Step]) -> list[Step]:
         neighbours = turning_points[max(0, after - 1) : after + 1]
         return rows[position].rank, min(abs(position - point) for point in neighbours)
 
-    kept = set(sorted(range(len(rows)), key=remoteness)[:MAX_ROWS])
+    keys = [row if isinstance(row, Arrow) else instant_of(row) for row in rows]  # The events of an instant count once.
+    nearest_first = dict.fromkeys(keys[position] for position in sorted(range(len(rows)), key=remoteness))
+    kept = set(list(nearest_first)[:MAX_ROWS])
     result: list[Step] = []
-    for is_kept, positions in groupby(range(len(rows)), key=kept.__contains__):
+    for is_kept, positions in groupby(range(len(rows)), key=lambda position: keys[position] in kept):
         part = [rows[position] for position in positions]
         if is_kept or len(part) == 1:
             result += part
         else:
             result.append(Note(time_ns=part[0].time_ns, text=f"({len(part)} more steps)", kind="fold"))
     return result
-
-
-def _with_one_row_per_instant(steps: Sequence[Step]) -> list[Step]:
-    """Join the ordinary events that the same nodes report at once, such as "enters term 2; votes for n1"."""
-    rows: list[Step] = []
-    for key, group in groupby(steps, key=_instant_of):
-        part = list(group)
-        if key is None or len(part) == 1:
-            rows += part
-            continue
-        texts = [step.text for step in part]
-        text = "; ".join(texts)
-        if all(each.endswith(FSYNCED) for each in texts):
-            text = "; ".join(each.removesuffix(FSYNCED) for each in texts) + " (all fsynced)"
-        rank = min(step.rank for step in part)
-        rows.append(Note(time_ns=part[0].time_ns, lifelines=part[0].lifelines, text=text, rank=rank))
-    return rows
-
-
-def _instant_of(step: Step) -> Hashable:
-    """Return the nodes and the time of an ordinary event, or None for a step that needs a row of its own."""
-    if isinstance(step, Note) and step.kind == "event" and not step.is_evidence and CLIENT not in step.lifelines:
-        return frozenset(step.lifelines), step.time_ns
-    return None
-
-
-def step_sentence(step: Step) -> str:
-    """Return a step with its actors, such as "n1 -> n2 (lost: n3): prepare gid=c1-1"."""
-    if isinstance(step, Arrow):
-        names = {name: name for name in step.lifelines} | {CLIENT: step.client}
-        senders = ", ".join(names[name] for name in step.senders)
-        reached = ", ".join(names[name] for name in step.receivers if name not in step.lost)
-        lost = ", ".join(names[name] for name in step.receivers if name in step.lost)
-        receivers = join_nonempty(" ", reached, f"(lost: {lost})" if lost else "")
-        actors = f"{senders} -> {receivers}"
-    else:
-        actors = ", ".join(name for name in step.lifelines if name != CLIENT)  # Its text names the client.
-    sentence = f"{printable(actors)}: {step.text}" if actors else step.text
-    return f"! {sentence}" if step.is_evidence else sentence
 
 
 def _notes_of_whole_run(recording: Recording, entries: Sequence[Entry], scope: ExcerptScope) -> Notes:
@@ -437,16 +404,8 @@ def _is_of_start_up(entry: Entry) -> bool:
     return not is_fault and not isinstance(entry, Operation)
 
 
-def _has_arguments(message: TracedMessage) -> bool:
-    return not ENVELOPE_FIELDS.issuperset(message.fields)
-
-
-def _stays_in_node(message: TracedMessage) -> bool:
-    """Return whether a node sends a message to itself, and neither as part of a broadcast nor in answer to one."""
-    if message.request and not _stays_in_node(message.request):
-        return False
-    receivers = {copy.receiver for copy in message.round.messages if copy.sender == message.sender}
-    return receivers == {message.sender}
+def _has_arguments(action: Action) -> bool:
+    return not ENVELOPE_FIELDS.issuperset(action.fields)
 
 
 # Repeats.
@@ -494,17 +453,8 @@ def _content(action: Action, counters: set[tuple[str, str]]) -> Hashable:
     for key, value in action.fields.items():
         if key not in ENVELOPE_FIELDS and (action.name, key) not in counters and not isinstance(value, float):
             fields.append((key, repr(value)))
-    if isinstance(action, Emitted):
-        return action.node, action.thread, action.name, *fields
-    return (
-        action.sender,
-        action.receiver,
-        bool(action.lost_because),
-        action.is_late,
-        action.thread,
-        action.name,
-        *fields,
-    )
+    fate = (action.receiver, bool(action.lost_because), action.is_late) if isinstance(action, TracedMessage) else ()
+    return action.node, action.thread, action.name, fate, *fields
 
 
 def _counters(actions: Sequence[Action]) -> set[tuple[str, str]]:
@@ -535,6 +485,15 @@ def _with_their_triggers(news: set[Action], actions: Sequence[Action]) -> set[Ac
         if not action.row.timer and action.row.cause in messages:
             shown.add(messages[action.row.cause])
     return shown
+
+
+def _prompt_responses(actions: Sequence[Action]) -> Iterator[tuple[TracedMessage, TracedMessage]]:
+    """Yield each heartbeat or poll whose response has arrived without a noticeable delay, and that response."""
+    for response in actions:
+        if isinstance(response, TracedMessage) and (request := response.request):
+            round_trip_ns = (response.delivered_ns or END_OF_TIME) - request.row.time
+            if request.is_periodic and round_trip_ns <= MIN_LATE_NS:
+                yield request, response
 
 
 def _overtaken(entries: Sequence[Entry], shown: set[Action]) -> set[TracedMessage]:

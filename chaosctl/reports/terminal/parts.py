@@ -5,8 +5,7 @@ symbol or word that says the same.
 """
 
 import re
-from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from itertools import zip_longest
 
 from rich.console import Group, RenderableType
@@ -15,17 +14,15 @@ from rich.text import Text
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.reports.details.incidents import comparison_table
 from chaosctl.reports.sequence.diagram import Diagram
-from chaosctl.reports.sequence.text import diagram_lines, narrow_legend, narrow_lines
-from chaosctl.reports.sequence.trace import step_sentence
-from chaosctl.reports.wording.formatting import glue_units, time_text
+from chaosctl.reports.sequence.text import diagram_lines, trace_lines
+from chaosctl.reports.wording.formatting import glue_units
 from chaosctl.reports.wording.symbols import Symbols
-from chaosctl.support.text import align_left, align_right, printable, text_width, wrap_words
+from chaosctl.support.text import align_left, align_right, text_width, wrap_words
 
 # Widths, in characters.
 INDENT = 2
 COLUMN_SPACING = 2
 MAX_TEXT_WIDTH = 100  # Longer lines are hard to read.
-MIN_QUOTE_WIDTH = 30
 
 
 def diagram_block(diagram: Diagram, symbols: Symbols, width: int) -> RenderableType:
@@ -35,26 +32,8 @@ def diagram_block(diagram: Diagram, symbols: Symbols, width: int) -> RenderableT
 
 
 def trace_block(trace: Diagram, symbols: Symbols, width: int) -> RenderableType:
-    """Lay out the roles of the nodes, and each step of a trace beside its lifelines."""
-    nodes_by_roles = defaultdict(list)
-    for name, roles in trace.lifelines:
-        nodes_by_roles[roles].append(name)
-    casts = [f"{', '.join(nodes)}: {', '.join(roles)}" for roles, nodes in nodes_by_roles.items() if roles]
-    heading = [paragraph_of(printable("; ".join(casts)), width)] if casts else []
-    return Group(*heading, *_trace_lines(trace, symbols, width), paragraph_of(trace.caption, width))
-
-
-def _trace_lines(trace: Diagram, symbols: Symbols, width: int) -> Iterator[Text]:
-    rows = trace.rows()
-    heading, drawings = narrow_lines(trace, rows, symbols)
-    time_width = max(len(time_text(row.step.time_ns)) for row in rows)
-    text_room = max(MIN_QUOTE_WIDTH, width - (INDENT + len(heading) + time_width + COLUMN_SPACING))
-    legend = ", ".join(narrow_legend(rows, symbols))
-    yield Text.assemble((f"  {heading.rstrip()}", "bold"), (f" ({legend})" if legend else "", "dim"))
-    for row, (drawing, lifelines) in zip(rows, drawings, strict=True):
-        first, *others = wrap_text(step_sentence(row.step), text_room).split("\n")
-        yield unwrapped_line(f"  {drawing}{time_text(row.step.time_ns):>{time_width}}  {first}")
-        yield from (unwrapped_line(f"  {lifelines}{'':{time_width}}  {other}") for other in others)
+    """Lay out the trace of a shrunk run."""
+    return Group(*map(unwrapped_line, trace_lines(trace, symbols, width)), paragraph_of(trace.caption, width))
 
 
 def comparison_block(run: StoredRun, symbols: Symbols, width: int) -> list[RenderableType]:

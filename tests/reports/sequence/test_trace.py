@@ -11,10 +11,13 @@ from typer.testing import CliRunner
 from chaosctl.analysis.facts.row_order import body_of
 from chaosctl.cli.app import app
 from chaosctl.recording.files.stored_run import StoredGenerated, read_run
+from chaosctl.reports.sequence.diagram import Diagram, Lifeline
 from chaosctl.reports.sequence.named_values import with_named_values
 from chaosctl.reports.sequence.of_run import trace_of
 from chaosctl.reports.sequence.steps import Arrow, Note
-from chaosctl.reports.sequence.trace import CAPTION, MAX_ROWS, step_sentence
+from chaosctl.reports.sequence.text import trace_lines
+from chaosctl.reports.sequence.trace import CAPTION, MAX_ROWS
+from chaosctl.reports.wording.symbols import UNICODE
 from chaosctl.runner.run import run_in_simulation
 from chaosctl.search.shrink import Budget, shrink
 from tests.conftest import EXPERIMENTS, plan_of, text_of
@@ -41,7 +44,7 @@ def test_a_vote_for_a_stale_log_is_shown_with_that_log():
     victory = [row for row in run.recording.events if row.id in cited][-1]
     term, last_term, last = (victory.fields[key] for key in ("term", "last_term", "last"))
 
-    text = "\n".join(map(step_sentence, trace_of(run).steps))
+    text = "\n".join(step.text for step in trace_of(run).steps)
     request = text.index(f"request_vote term={term} last_log_index={last} last_log_term={last_term}")
     assert f"vote term={term} granted=yes" in text[request:]
 
@@ -58,7 +61,7 @@ def test_a_trace_has_what_led_to_the_evidence_and_no_step_that_cannot_have():
     workload.script = [{ at = "100ms", node = "n1", f = "propose", value = 7 }]
     system = { pattern = "paxos", broken = "no-accept-quorum" }
     """)
-    text = "\n".join(map(step_sentence, steps))
+    text = "\n".join(step.text for step in steps)
     assert text.index("prepare ballot=1.n1") < text.index("promise ballot=1.n1") < text.index("accept ballot=1.n1")
     # n1 takes its value for chosen before the other nodes get the proposal, so their steps with it have no influence.
     assert [step.lifelines for step in steps if step.text.startswith("accepts")] == [("n1",)]
@@ -77,6 +80,44 @@ def test_of_equal_rounds_a_trace_has_the_one_on_which_the_violation_relies():
     renewals_ns = [step.time_ns for step in steps if step.text.startswith("renewed") and step.time_ns < pause_ns]
     assert len(renewals_ns) == 1
     assert renewals_ns[0] > 0.8 * pause_ns
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(("latency", "remarks"), [("1ms", {"replicate_ok"}), ("15ms", set())])
+def test_a_heartbeat_shares_its_row_only_with_a_prompt_response(latency, remarks):
+    steps = traced(f"""
+    duration = "1s"
+    network.latency = "{latency}"
+    workload.script = [{{ at = "450ms", node = "n1", f = "write", value = [1, 31] }}]
+    system = {{ pattern = "primary-backup", broken = "no-catch-up" }}
+    faults = [
+        {{ kind = "operator", at = "100ms", target = "n2", command = "promote" }},
+        {{ kind = "partition", at = "250ms", duration = "350ms", groups = [["n2"], ["rest"]] }},
+        {{ kind = "operator", at = "300ms", target = "n1", command = "promote" }},
+        {{ kind = "operator", at = "800ms", target = "n2", command = "promote" }},
+    ]
+    """)
+    heartbeats = [step for step in steps if step.text.startswith("replicate ")]
+    assert heartbeats
+    assert {step.remark for step in heartbeats} & {"replicate_ok"} == remarks
+
+
+def test_a_row_has_one_instant_of_the_same_nodes_and_at_most_one_arrow_and_evidence_stands_alone():
+    note = partial(Note, time_ns=0, lifelines=("n1",))
+    arrow = partial(Arrow, time_ns=0, senders=("n1",), receivers=("n2",))
+    steps = [
+        note(text="decides"),
+        arrow(label="commit"),
+        arrow(label="prepare"),
+        note(text="forgets", is_evidence=True),
+        note(text="ends"),
+        note(text="waits", lifelines=("n2",)),
+        note(text="aborts", lifelines=("n2",), time_ns=1),
+    ]
+    trace = Diagram([Lifeline("n1"), Lifeline("n2")], steps, caption="", is_whole=True)
+    _heading, *lines = trace_lines(trace, UNICODE, 80)
+    rows = [" ".join(re.findall(r"^!|►|[a-z]{2,}", line)) for line in lines]
+    assert rows == ["► decides commit", "► prepare", "! forgets", "ends", "waits", "aborts"]
 
 
 def test_a_name_stands_for_exactly_one_value_and_is_defined_before_its_use():
@@ -116,7 +157,7 @@ def test_each_arrow_was_sent_with_its_numbers_and_in_that_order(shipped):
     trace = trace_of(run)
     if trace is None:
         pytest.skip("the run has no failed check, or is too long")
-    assert len(trace.steps) <= 2 * MAX_ROWS + 1
+    assert sum(isinstance(step, Arrow) for step in trace.steps) <= 2 * MAX_ROWS + 1
     times_ns = [step.time_ns for step in trace.steps]
     assert times_ns == sorted(times_ns)
 
