@@ -410,7 +410,7 @@ class BeforeAndAfter(TypedDict):
 
 
 class RunSize(TypedDict):
-    """How often faults began in a run, and how many operations its clients sent before the final reads."""
+    """How often faults began in a run, and how many requests its screen counts, with those of the grace period."""
 
     faults: int
     operations: int

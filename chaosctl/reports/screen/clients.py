@@ -81,10 +81,13 @@ def requests_clause(run: StoredRun) -> str:
 
 
 def _failures_clause(run: StoredRun) -> str:
-    """Count the requests behind the availability of the whole run, or all if only the grace period has failures."""
+    """Count the requests behind the availability of the whole run, or all if only the grace period has failures.
+
+    Of a shrunk run we count all too, because its screen gives that number as its size.
+    """
     demand = demand_of(run.recording)
     samples = demand.by_slice.get(Slice(), [])
-    if all(sample.call.is_in_time for sample in samples) and not all(call.is_in_time for call in demand.calls):
+    if run.experiment.generated.is_shrunk or all(sample.call.is_in_time for sample in samples):
         samples = demand.samples
     calls = {sample.call.invoked.index: sample.call for sample in samples}.values()
     failed = [call for call in calls if not call.is_in_time]

@@ -9,11 +9,11 @@ from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
+from chaosctl.analysis.metrics.demand import demand_of
 from chaosctl.analysis.verdict.gravity import by_gravity
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.toml.dump import as_written, dump
 from chaosctl.experiment.values import toml_text
-from chaosctl.recording.calls import calls_of
 from chaosctl.recording.files.folder import SCHEMA_VERSION, safe_join, write_text
 from chaosctl.recording.files.search_documents import Confirmation, RunSize, ShrinkDocument
 from chaosctl.runner.causes import prove_causes
@@ -132,8 +132,7 @@ def _loses_by_design(run: SimulatedRun) -> bool:
 
 
 def _size_of(run: SimulatedRun) -> RunSize:
-    operations = [call for call in calls_of(run.recording) if not call.invoked.final]
-    return RunSize(faults=run.fault_count, operations=len(operations))
+    return RunSize(faults=run.fault_count, operations=len(demand_of(run.recording).calls))
 
 
 def _description(result: ShrinkResult) -> str:

@@ -11,6 +11,7 @@ from typer.testing import CliRunner
 from chaosctl.analysis.facts.row_order import body_of
 from chaosctl.cli.app import app
 from chaosctl.recording.files.stored_run import StoredGenerated, read_run
+from chaosctl.reports.screen.clients import requests_clause
 from chaosctl.reports.sequence.diagram import Diagram, Lifeline
 from chaosctl.reports.sequence.named_values import with_named_values
 from chaosctl.reports.sequence.of_run import trace_of
@@ -147,6 +148,24 @@ def test_shrink_ends_with_a_trace_without_the_work_for_the_healthy_load():
     assert caption
     assert trace.index(": cancel gid=") < trace.index("the handler resumes") < trace.rindex("completes Try")
     assert len({word for word in trace.split() if word.startswith("gid=")}) == 1
+
+
+@pytest.mark.thorough
+def test_the_size_of_a_shrunk_run_is_the_number_of_requests_that_its_screen_counts():
+    text = """
+    name = "late"
+    duration = "1.4s"
+    system = { pattern = "quorum-register", broken = "local-timestamp" }
+    generated = { drawn_faults = true, is_shrunk = true }
+    [[faults]]
+    kind = "crash"
+    when = { failpoint = "replica.reply.update_ok:pre", node = "n1" }
+    restart_after = "1.3s"
+    """
+    plan = plan_of(text, seed=0)
+    run = read_run(run_in_simulation(plan, Path("results")).folder)
+    size, _ = shrink(plan.experiment, 0, Budget(runs=1)).sizes
+    assert f" of {size['operations']} requests" in requests_clause(run)
 
 
 @pytest.mark.thorough
