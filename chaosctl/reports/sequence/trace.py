@@ -82,7 +82,6 @@ class TraceSteps:
         if self._cited and not self._evidence[0].is_overdue:
             self._past = _CausalPast(self._cited | self._audits | self._causes, entries)
         self._responses = dict(_prompt_responses(self._actions))
-        self._acknowledgements = {key: each for key, each in self._responses.items() if not _has_arguments(each)}
         self._shown, self._repeated = self._choose_steps(run, entries)
         self._triggers = {action.row.cause for action in self._shown}
         self._overtaken = _overtaken(entries, self._shown)
@@ -107,7 +106,8 @@ class TraceSteps:
     def _with_one_row_per_poll(self, actions: set[Action]) -> set[Action]:
         """Drop, of each heartbeat or poll and its prompt response, one that has no fields. The other stands for it."""
         kept = actions - {request for request in self._responses if not _has_arguments(request)}
-        return kept - {response for request, response in self._acknowledgements.items() if request in kept}
+        responses = [response for request, response in self._responses.items() if request in kept]
+        return kept - {response for response in responses if not _has_arguments(response)}
 
     def _may_have_mattered(self, action: Action, past: "_CausalPast") -> bool:
         """Return whether an action precedes the evidence, and if it is a message, whether its fate may have counted."""
@@ -250,15 +250,6 @@ class TraceSteps:
 
     def _of_message(self, message: TracedMessage) -> Arrow:
         sender, receiver = (end if end in self._info.nodes else CLIENT for end in (message.sender, message.receiver))
-        remarks = []
-        if message.is_late or message in self._overtaken:
-            remarks.append(f"arrives {time_text(message.delivered_ns or 0)}")
-        elif message.delivered_ns is None and not message.lost_because:
-            remarks.append("never arrives")
-        elif message in self._acknowledgements:
-            remarks.append(printable(self._acknowledgements[message].name))
-        if message in self._repeated and not message.is_periodic:
-            remarks.append("repeats")
         client = ""
         if self._has_client(message):  # All clients share one lifeline, and their requests may overlap.
             client = message.sender if sender == CLIENT else message.receiver
@@ -272,10 +263,22 @@ class TraceSteps:
             client=client,
             arrived_ns=message.delivered_ns or 0,
             lost=frozenset([receiver] if message.lost_because else []),
-            remark=", ".join(remarks),
+            remark=self._remark_on(message),
             is_evidence=message in self._cited and sender != CLIENT,
             rank=self._rank_of(message),
         )
+
+    def _remark_on(self, message: TracedMessage) -> str:
+        remarks = []
+        if message.is_late or message in self._overtaken:
+            remarks.append(f"arrives {time_text(message.delivered_ns or 0)}")
+        elif message.delivered_ns is None and not message.lost_because:
+            remarks.append("never arrives")
+        elif (response := self._responses.get(message)) and not _has_arguments(response):
+            remarks.append(printable(response.name))
+        if message in self._repeated and not message.is_periodic:
+            remarks.append("repeats")
+        return ", ".join(remarks)
 
     @cached_property
     def _accounts_in_events(self) -> set[str]:
@@ -480,11 +483,8 @@ def _counters(actions: Sequence[Action]) -> set[tuple[str, str]]:
 def _with_their_triggers(news: set[Action], actions: Sequence[Action]) -> set[Action]:
     """Add the message that each action directly reacts to, even if that message is a repeat."""
     messages = {action.row.id: action for action in actions if isinstance(action, TracedMessage)}
-    shown = set(news)
-    for action in news:
-        if not action.row.timer and action.row.cause in messages:
-            shown.add(messages[action.row.cause])
-    return shown
+    causes = {action.row.cause for action in news if not action.row.timer}
+    return news | {message for number, message in messages.items() if number in causes}
 
 
 def _prompt_responses(actions: Sequence[Action]) -> Iterator[tuple[TracedMessage, TracedMessage]]:
