@@ -60,7 +60,7 @@ def _failed_checks(run: StoredRun) -> Iterator[GateLine]:
         else:
             others.append(name)
     yield from lines
-    yield from _line_of_checks(Verdict.FAIL, others, "failed")
+    yield from _line_of_checks(Verdict.FAIL, others, "also failed" if lines else "failed")
 
 
 def _undecided_checks(verdict: VerdictDocument) -> Iterator[GateLine]:
@@ -72,7 +72,7 @@ def _line_of_checks(result: Verdict, names: list[str], word: str) -> Iterator[Ga
     if len(names) == 1:
         yield GateLine(result, names[0], word)
     elif names:
-        yield GateLine(result, f"{len(names)} checks {word}", listed(names))
+        yield GateLine(result, f"{len(names)} {word}", listed(names))
 
 
 def injected_line(kinds: Sequence[str]) -> GateLine:

@@ -144,7 +144,7 @@ def _late_faults(recording: Recording) -> Iterator[str]:
         planned, actual = (value_text(time_s, "s") for time_s in (fault.at.high, period.row.scheduled_ns / NS_PER_S))
         if period.row.scheduled_ns > to_ns(fault.at.high) and actual != planned:
             target = fault.target if isinstance(fault.target, str) else "target"
-            yield f"{quoted_names([period])} at {actual}, because there was no {target} at {planned}"
+            yield f"{quoted_names([period])} postponed to {actual}, because there was no {target} at {planned}"
 
 
 def _waiting_requests(run: StoredRun) -> str:

@@ -16,6 +16,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from itertools import chain, product
 
+from chaosctl.analysis.checks import DURABILITY
 from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.facts.phases import ALL, FAULTS
 from chaosctl.analysis.metrics import ANOMALY_METRICS, measures_damage
@@ -314,6 +315,8 @@ def _notes(document: CompareDocument, names: Sequence[str], told: Sequence[Contr
         yield NoteLine("Seeds", "Too few runs have measured this difference, so it may be luck.")
 
     names_by_note: defaultdict[NoteLine, list[str]] = defaultdict(list)
+    for name in _variants_with_lagging_nodes(document, names):
+        names_by_note[NoteLine("Why", "durability failed, because writes stayed missing on some nodes.")].append(name)
     for name, column in zip(names, document["columns"], strict=True):
         for note in _column_notes(column, document):
             names_by_note[note].append(name)
@@ -321,6 +324,15 @@ def _notes(document: CompareDocument, names: Sequence[str], told: Sequence[Contr
         yield NoteLine(label, f"{'All variants' if len(own) == len(names) else ', '.join(own)}: {text}")
     if document["slowdown"] > 1:
         yield NoteLine("Adapted", f"All variants ran {document['slowdown']:g} times slower than real time.")
+
+
+def _variants_with_lagging_nodes(document: CompareDocument, names: Sequence[str]) -> Iterator[str]:
+    """Yield the variants that have failed `durability` although the table has no lost write for them."""
+    for row in document["metrics"]:
+        if (row["metric"], row["phase"]) == ("lost-writes", ALL):
+            for name, column, value in zip(names, document["columns"], row["values"], strict=True):
+                if DURABILITY in column["violated"] and value and not value["max"]:
+                    yield name
 
 
 def _allowed_anomalies(document: CompareDocument) -> list[str]:

@@ -2,7 +2,7 @@
 
     ✓ PASS  failover  ·  raft, 3 nodes, simulated
       20 of 20 seeds passed, with no write lost.
-      The longest downtime was 0.27–0.30 s, and 99.8 % of the requests succeeded in the worst seed.
+      At worst, 99.8 % of the requests succeeded, and the longest outage lasted 0.27–0.30 s.
 
     ✓ failover-time < 1s  0.28 s at worst
     ✓ 11 checks           no violation
@@ -138,10 +138,10 @@ def _clients_sentence(document: SweepDocument) -> str:
     has_failures = metrics["availability/all"]["min"] < 1
     if not metrics["downtime/all"]["max"]:
         return f"The system stayed up, and {share} of the requests succeeded in the worst seed."
-    outage = f"The longest downtime was {_cell(document, 'downtime/all', 'max')}"
+    length = _cell(document, "downtime/all", "max")
     if has_failures:
-        return f"{outage}, and {share} of the requests succeeded in the worst seed."
-    return f"{outage}, but requests waited, and availability stayed at {share}."
+        return f"At worst, {share} of the requests succeeded, and the longest outage lasted {length}."
+    return f"The longest downtime was {length}, but requests waited, and availability stayed at {share}."
 
 
 # The gate.

@@ -46,6 +46,7 @@ PRESENT_BY_PAST = {
     "served": "serves",
     "sold": "sells",
     "started": "starts",
+    "stayed": "stays",
     "told": "tells",
     "took": "takes",
     "voted": "votes",
