@@ -48,6 +48,9 @@ def clients_clause(run: StoredRun) -> str:
     outage, failures = outage_clause(run), _failures_clause(run)
     if not outage:
         return join_nonempty(", but ", requests_clause(run), "" if failures else _latency_clause(run))
+    longest = longest_outage(run.recording)
+    if failures and longest and longest.f:
+        return f"{outage}; in all, {failures}"
     if _worse_local_outage(run.recording):
         return join_nonempty("; ", outage, failures)
     if failures:
