@@ -13,6 +13,7 @@ from chaosctl.analysis.facts.steps import recorded_steps
 from chaosctl.analysis.metrics.degradation import DegradedPeriod, degraded_periods
 from chaosctl.analysis.metrics.demand import Slice, demand_of
 from chaosctl.analysis.metrics.outage_estimate import OutageEstimate
+from chaosctl.analysis.metrics.outages import outages_of
 from chaosctl.faults.wording import name_nodes
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.recording import Recording
@@ -151,11 +152,23 @@ def _victims_of(recording: Recording, local: ListedOutage) -> str:
 
 
 def downtime_subject(recording: Recording) -> str:
-    """Return whom `downtime` is about: "the majority" if the minority of a partition fared worse, or "the system"."""
+    """Return whom `downtime` is about: "the majority" if a partition's minority fared otherwise, or "the system"."""
     local = _worse_local_outage(recording)
-    if local and _is_of_minority(recording, local.outage) and not has_many_faults(recording):
+    is_minority_worse = local is not None and _is_of_minority(recording, local.outage)
+    if (is_minority_worse or _was_minority_served(recording)) and not has_many_faults(recording):
         return "the majority"
     return "the system"
+
+
+def _was_minority_served(recording: Recording) -> bool:
+    """Return whether a client that was cut off got a response during the longest outage, as in a split brain."""
+    longest = longest_outage(recording)
+    if longest is None or not Phases.of(recording).named_sides:
+        return False
+    since_ns, until_ns = longest.at_least
+    served = [call for call in demand_of(recording).calls if call.is_in_time and longest.f in ("", call.invoked.f)]
+    is_cut_off = outages_of(recording).is_cut_off
+    return any(since_ns <= call.sent_ns and call.ended_ns <= until_ns for call in filter(is_cut_off, served))
 
 
 def _downtime_text(run: StoredRun) -> str:
