@@ -105,6 +105,7 @@ def read_table(command: str) -> dict[str, list[float | str]]:
             rows[f"{above}, highest"] = [parse_cell(cell.split(" .. ")[-1]) for cell in cells]
         else:
             rows[label] = [parse_cell(cell) for cell in cells]
+            rows[f"{label}, at least"] = [parse_cell(cell.partition("–")[0]) for cell in cells]
     return rows
 
 
@@ -161,7 +162,8 @@ def test_a_majority_loses_nothing_and_equal_halves_stop():
     assert minority_refuses == halves_refuse == 0
     assert rows["availability, sides of two nodes"] == pytest.approx([100, 0, 0], abs=2)
     election_s = 0.12 + 0.06  # `failure_timeout` and `response_timeout`.
-    assert all(election_s < outage_s < election_s + 0.06 for outage_s in rows["outage, side of three nodes"][:2])
+    outages_s = rows["outage, side of three nodes, at least"]
+    assert all(election_s < outage_s < election_s + 0.06 for outage_s in outages_s[:2])
 
 
 def test_the_timeout_is_most_of_every_election():
@@ -374,7 +376,7 @@ def test_only_a_server_without_retries_recovers():
     rows = read_table("capacity/{no-retries")
     assert rows["verdict"] == ["pass", "unknown", "unknown"]
     assert rows["availability before the pause"] == [100, 100, 100]
-    assert rows["recovery time"][0] == pytest.approx((200 - 100) / 20, abs=0.6)  # Its bounds are 0.8 s apart.
+    assert rows["recovery time, at least"][0] == pytest.approx((200 - 100) / 20, abs=0.6)
     assert all(cell.startswith("≥") for cell in rows["recovery time"][1:])
 
     after_s = 25 + 2  # With the grace period.

@@ -65,9 +65,18 @@ def _in_causal_order(simultaneous: Iterator[Row]) -> Iterator[Row]:
             if later:
                 waiting[row.process] += later
         elif row.status == "dropped":
-            yield from waiting.pop(_FAULT_ACTOR, ())
+            faults = waiting.pop(_FAULT_ACTOR, [])
+            for node in _crashed_nodes(faults):  # Otherwise a dead node would seem to act.
+                yield from waiting.pop(node, ())
+            yield from faults
         yield row
     yield from sorted((row for rows in waiting.values() for row in rows), key=_leftover_rank)
+
+
+def _crashed_nodes(faults: list[Row]) -> Iterator[str]:
+    for row in faults:
+        if isinstance(row, FaultRow) and row.is_crash_start:
+            yield from row.targets
 
 
 def _actor(row: Operation | EventRow | FaultRow) -> str:

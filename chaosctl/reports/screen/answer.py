@@ -89,7 +89,7 @@ def brief_answer(run: StoredRun) -> str:
     if (data := data_clause(run)) == CONSISTENT:
         parts = ["data consistent"]
     elif data.startswith(CONSISTENT_IN_THE_END):
-        parts = ["data consistent in the end"]
+        parts = ["ended consistent"]
     return printable(", ".join([*parts, *brief_clauses(run)]) or data_clause(run))
 
 

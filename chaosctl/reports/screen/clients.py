@@ -49,14 +49,17 @@ def clients_clause(run: StoredRun) -> str:
     outage, failures = outage_clause(run), _failures_clause(run)
     if not outage:
         return join_nonempty(", but ", requests_clause(run), "" if failures else _latency_clause(run))
-    longest = longest_outage(run.recording)
-    if failures and longest and longest.f:
-        return f"{outage}; in all, {failures}"
-    if _worse_local_outage(run.recording):
-        return join_nonempty("; ", outage, failures)
-    if failures:
-        return f"{outage}, and {failures}"
+    if failures or _worse_local_outage(run.recording):
+        return join_nonempty(_link_to_failures(run.recording), outage, failures)
     return f"{outage}, but requests waited, and none failed{_exception_for(run.recording)}"
+
+
+def _link_to_failures(recording: Recording) -> str:
+    """The count is of all requests, so it must not seem to belong to an outage of only one kind or one side."""
+    longest = longest_outage(recording)
+    if longest and longest.f:
+        return "; in all, "
+    return "; " if _worse_local_outage(recording) else ", and "
 
 
 def brief_clauses(run: StoredRun) -> list[str]:
@@ -65,8 +68,8 @@ def brief_clauses(run: StoredRun) -> list[str]:
     if not counted_outages(run.recording):
         return [f"{availability} succeeded"] if availability else []
     if not _failures_clause(run):
-        return [f"downtime {_downtime_text(run)}", "waited out"]
-    return [f"downtime {_downtime_text(run)}", f"{availability} succeeded"]
+        return [f"down {_downtime_text(run)}", "waited out"]
+    return [f"{availability} succeeded", f"down {_downtime_text(run)}"]
 
 
 # The requests.

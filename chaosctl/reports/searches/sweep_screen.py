@@ -84,7 +84,7 @@ def trouble_answer(document: SweepDocument, folder: Path) -> str:
     if document["failed"]:
         return _failed_answer(document, folder, f"{document['failed']:,} of {total} failed")
     if document["is_interrupted"]:
-        return f"The search was interrupted after {total}, none of which failed."
+        return f"The search was interrupted. Of the {total} that had finished, none failed."
     if document["unknown_reasons"]:
         return " ".join([f"{document['unknown_reasons'][0]}.", *map(_example, document["unknown"][:1])])
     if document["exit_code"] != ExitCode.PASSED:
