@@ -104,8 +104,8 @@ def read_table(command: str) -> dict[str, list[float | str]]:
             rows[f"{above}, lowest"] = [parse_cell(cell.split(" .. ")[0]) for cell in cells]
             rows[f"{above}, highest"] = [parse_cell(cell.split(" .. ")[-1]) for cell in cells]
         else:
-            rows[label] = [parse_cell(cell) for cell in cells]
             rows[f"{label}, at least"] = [parse_cell(cell.partition("–")[0]) for cell in cells]
+            rows[label] = [parse_cell(cell) for cell in cells]
     return rows
 
 

@@ -97,7 +97,8 @@ def test_table_bar_and_timeline_give_an_outage_the_same_length(store, calls_ms):
     run = store(builder, {"verdict": "pass"})
     length = next(row[-1] for row in screen_of(run).table.rows if row[0] == "downtime")
     assert tracks_of(run, None, SCALE)[-1].bars[0].label == length
-    assert next(facts_about_clients(run.recording)).text.endswith(length)
+    # The table also allows for a longer outage in a gap without requests, so only its upper bound may be higher.
+    assert f" {length.partition('–')[0]}" in next(facts_about_clients(run.recording)).text
 
 
 @pytest.mark.rows(quick=1)

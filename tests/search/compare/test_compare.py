@@ -170,7 +170,8 @@ def test_a_lower_bound_is_never_rated_as_the_lower_value(unended_s, ratings):
 
 def test_partial_sample_shows_its_size():
     [[_name, cell]] = screen_of([make_result(0, failover_time__all=0.1), make_result(1)]).table.rows
-    assert cell == "0.10 s in 1 seed"
+    assert cell.startswith("0.10 s")
+    assert "1 of 2" in cell
 
 
 def test_unexpected_column_is_explained():
