@@ -5,7 +5,7 @@ But one that forbids damage altogether, such as `stale-reads == 0`, is an invari
 
 A store in which the last writer wins never promised to keep the newer of two conflicting writes, and chosen faults
 nearly always cause such a conflict. That loss would end each search before it reaches a bug, so it is accepted unless
-the file asks about lost writes.
+the file asks about lost writes, or has faults of its own: `explore` must not pass what `run` fails.
 """
 
 from chaosctl.analysis.checks import DURABILITY
@@ -29,11 +29,11 @@ def for_chosen_faults(experiment: Experiment) -> Experiment:
 
 
 def accepts_older_winners(experiment: Experiment) -> bool:
-    """Return whether a write may lose against an older one by design, and the file says nothing about lost writes."""
+    """Return whether a write may lose against an older one by design, and the file neither has faults nor asks."""
     expect = experiment.expect
     named = {*expect.checks, *expect.violates, *(threshold.metric for threshold in expect.thresholds)}
     subject = subject_of(experiment)
-    if subject.pattern is None or named & {DURABILITY, "lost-writes"}:
+    if subject.pattern is None or experiment.faults or named & {DURABILITY, "lost-writes"}:
         return False
     return "conflict" in subject.pattern.options(**subject.timeouts.node_options).why_writes_may_be_lost()
 

@@ -6,7 +6,6 @@ clients wait for 1 s. A failover loses the writes of the replication lag: about 
 
 import re
 from collections import defaultdict
-from itertools import chain
 from pathlib import Path
 
 import pytest
@@ -200,12 +199,9 @@ def questions():
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(("disk", "hits_decision"), [("keep", True), ("wipe", False), ("lose-tail", False)])
-def test_paxos_names_the_untested_question_and_the_line_that_asks_it(questions, disk, hits_decision):
-    text = file_of("paxos", MAJORITY % disk)
-    [line] = advised_lines(" ".join(chain(*notes_of_run(text).values())))
-    before, after = untested_question(text), untested_question(text + line)
-    assert before != after
-    assert questions == ([before, after] if hits_decision else [after, before])
+def test_paxos_names_the_untested_question(questions, disk, hits_decision):
+    assert len(set(questions)) == 2
+    assert untested_question(file_of("paxos", MAJORITY % disk)) == questions[0 if hits_decision else 1]
 
 
 @pytest.mark.thorough

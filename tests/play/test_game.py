@@ -286,7 +286,8 @@ def test_the_timeline_of_a_game_shows_the_downtime_of_its_report():
     run = read_run(engine.finish())
     assert 1 < run.metrics.value("downtime") < 1.6
     downtime = measured_text(run, "downtime", run.metrics.find("downtime"))
-    assert any(text.endswith(downtime) for _, text, _ in picture.timeline)
+    shortest = downtime.partition("–")[0]  # The upper bound of a report also allows for gaps without requests.
+    assert any(f" {shortest}–" in text for _, text, _ in picture.timeline)
 
 
 @pytest.mark.thorough

@@ -273,7 +273,9 @@ WIPE = '[[faults]]\nkind = "crash"\ntarget = "n1"\nat = "280ms"\nrestart_after =
 def test_an_older_write_may_win_unless_the_file_asks_about_losses(text, verdict):
     experiment = load(text, catalogue())
     assert run_seed(SeedJob(dump(experiment), 1)).verdict == "fail"
-    assert run_seed(SeedJob(dump(for_chosen_faults(experiment)), 1)).verdict == verdict
+    assert run_seed(SeedJob(dump(for_chosen_faults(experiment)), 1)).verdict == "fail", "the file's own faults count"
+    bare = for_chosen_faults(experiment.model_copy(update={"faults": []}))
+    assert run_seed(SeedJob(dump(bare.model_copy(update={"faults": experiment.faults})), 1)).verdict == verdict
 
 
 @pytest.mark.thorough

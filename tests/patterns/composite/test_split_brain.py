@@ -59,7 +59,7 @@ def test_evidence_names_the_lost_writes(simulate):
     evidence_texts = [evidence.text for evidence in check.evidence]
     assert "acknowledged withdraw" in evidence_texts[0]
     assert "discarded" in evidence_texts[-2]
-    assert "served a read without withdraw" in evidence_texts[-1]
+    assert "read without withdraw" in evidence_texts[-1]
 
 
 @pytest.mark.thorough

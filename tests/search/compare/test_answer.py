@@ -115,7 +115,7 @@ def test_an_outage_on_one_side_is_not_told_without_the_opposite_one():
 def test_a_named_metric_has_a_row_even_if_it_is_equal_and_other_equal_ones_have_none():
     column = column_of(1, availability__all=1, leader_changes__all=3)
     assert [row[0] for row in screen_of(column, column).table.rows] == ["availability"], "it is always there"
-    assert screen_of(column, column, named=["leader-changes"]).table.rows == [["leader-changes", "3", "3"]]
+    assert screen_of(column, column, named=["leader-changes"]).table.rows[1:] == [["leader-changes", "3", "3"]]
 
 
 def test_a_rare_loss_is_not_hidden_by_the_median():
