@@ -162,7 +162,8 @@ def _waiting_requests(run: StoredRun) -> str:
 def _notes_on_startup(run: StoredRun) -> Iterator[NoteLine]:
     """Yield the failed requests that no number on the screen includes."""
     if (count := failures_at_startup(run.recording)) and not failures_without_fault(run.recording):  # That is trouble.
-        yield NoteLine("Startup", f"{count_text(count, 'request')} failed before the system was up (not counted)")
+        label = DETAIL if failed_checks(run) else "Startup"  # The steps of a failure need the room.
+        yield NoteLine(label, f"{count_text(count, 'request')} failed before the system was up (not counted)")
 
 
 def _untested_notes(run: StoredRun, verdict: VerdictDocument) -> list[NoteLine]:

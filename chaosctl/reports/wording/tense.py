@@ -46,7 +46,6 @@ PRESENT_BY_PAST = {
     "served": "serves",
     "sold": "sells",
     "started": "starts",
-    "stayed": "stays",
     "told": "tells",
     "took": "takes",
     "voted": "votes",
