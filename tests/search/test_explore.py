@@ -299,3 +299,14 @@ def test_a_drawn_partition_need_not_meet_a_request_of_the_minority(is_drawn, ver
 def test_the_python_function_searches_a_pattern_as_the_command_does(broken, verdict):
     result = api.explore("single/crash", seeds=3, limit=1, first_seed=1, workers=1, overrides=broken)
     assert (result.verdict, bool(result), bool(result.failures)) == (verdict, verdict == "pass", verdict == "fail")
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    ("pattern", "seed"),
+    [("raft", 381), ("eventual", 369)],
+    ids=["a late rejection at index 0", "two overlapping writes lose to an older one"],
+)
+def test_a_correct_pattern_passes_a_seed_that_once_failed(pattern, seed):
+    experiment = load(f'system.pattern = "{pattern}"', catalogue())
+    assert run_seed(SeedJob(dump(experiment), seed, swarm=True)).verdict == "pass"

@@ -20,9 +20,9 @@ from msgspec.structs import replace
 from chaosctl.analysis.checks import DURABILITY, load_check
 from chaosctl.analysis.facts.phases import FaultPeriod, Phases
 from chaosctl.analysis.facts.visibility import KEYED_WORKLOADS, visibility_of
-from chaosctl.analysis.facts.visibility.accesses import Visibility, hashable_set
+from chaosctl.analysis.facts.visibility.accesses import Visibility, Write, hashable_set
 from chaosctl.analysis.facts.visibility.registers import conflict_losers
-from chaosctl.analysis.facts.visibility.reported_losses import displaced_by_older
+from chaosctl.analysis.facts.visibility.reported_losses import OlderWinner, displaced_by_older, older_winners
 from chaosctl.analysis.metrics.consistency import lost_writes
 from chaosctl.analysis.verdict.blame import damage_seen_ns
 from chaosctl.analysis.verdict.checking import judge_check
@@ -83,7 +83,16 @@ def _why_accepted(recording: Recording, causes: list[tuple[FaultPeriod, ...]]) -
 
 def _have_all_lost_to_older(recording: Recording) -> bool:
     visibility = visibility_of(recording)
-    return visibility.lost <= displaced_by_older(recording, visibility, _keys_with_loss(visibility))
+    others = visibility.lost - displaced_by_older(recording, visibility, _keys_with_loss(visibility))
+    conflicts = older_winners(recording, visibility.writes)
+    return all(any(_went_with_loser(write, conflict) for conflict in conflicts) for write in others)
+
+
+def _went_with_loser(write: Write, conflict: OlderWinner) -> bool:
+    """Return whether a write overlapped the loser of a conflict, and is newer than the winner too."""
+    _event, loser, winner = conflict
+    overlaps = write.invocation_index < loser.ack_index and loser.invocation_index < write.ack_index
+    return write.key == loser.key and overlaps and winner.ack_index < write.invocation_index
 
 
 def _possible_causes(recording: Recording) -> dict[int, tuple[FaultPeriod, ...]]:
