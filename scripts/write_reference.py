@@ -75,10 +75,10 @@ TYPE_NAMES = (
     (DurationRange, "duration or [range](experiment.md#types-of-values)"),
     (TargetField, "[target](faults.md#targets)"),
     (EntryField, "[target](faults.md#targets)"),
-    (model.Latency, "duration or [distribution](network.md#latency)"),
+    (model.Latency, "duration or [distribution](experiment.md#latency)"),
     (When, "[trigger](faults.md#when)"),
     (Match, "[table](faults.md#match)"),
-    (MessageTrigger, "[message](trials.md#the-message)"),
+    (MessageTrigger, "[message](applications.md#the-message)"),
     (RequestTable, "[request](services.md#a-request-of-a-service)"),
 )
 
