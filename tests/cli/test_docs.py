@@ -44,8 +44,7 @@ ROOT = Path(__file__).parents[2]
 DOCS = ROOT / "docs"
 GUIDE = sorted(DOCS.glob("guide/[a-z]*.md"))
 PAGES = sorted(set(DOCS.glob("*.md")) - {DOCS / "README.md"}) + GUIDE
-TRANSACTIONS = "your-transactions.md"
-INDEXES = [DOCS / "README.md", DOCS / "guide" / "README.md", ROOT / "examples" / "README.md"]
+INDEXES = [DOCS / "README.md", ROOT / "examples" / "README.md"]
 READMES = [ROOT / "README.md", ROOT / "README.zh.md"]
 ALL_PAGES = [*READMES, *PAGES]
 WORDS_THAT_NEED_SERVERS = ("transactional-message/redis-", "postgresql", "tickets.toml", "locked.toml", "compose.yaml")
@@ -54,6 +53,8 @@ TABLES = [output for output in OUTPUTS if output.rows]
 PLAIN_OUTPUTS = [output for output in OUTPUTS if not output.rows]
 LINK = re.compile(r"\]\(([^):#]*)(?:#([^)]+))?\)")
 """The end of a local Markdown link, `](file#anchor)`. Either part may be missing."""
+CLASSIC_MISTAKE = re.compile(r"\| `([\w/-]+)`[^|]*\| `(chaosctl explore (\S+\.toml)[^`]*)`")
+"""A row of your-application.md: the built-in experiment, the command that finds the mistake, and its file."""
 HOW_TO_UPDATE = "python scripts/write_tables.py brings the page up to date"
 
 
@@ -84,16 +85,10 @@ def _anchors(page):
     return {re.sub(r"[^\w -]", "", heading).lower().replace(" ", "-") for heading in headings}
 
 
-def how_to_pages():
-    section = (DOCS / "README.md").read_text("utf-8").partition("## How-to guides")[2].partition("\n## ")[0]
-    return re.findall(r"\]\(([\w-]+\.md)\)", section)
-
-
-@pytest.mark.parametrize("page", how_to_pages())
-def test_a_how_to_page_reaches_its_first_verdict_soon_and_ends_soon(page):
+@pytest.mark.parametrize("page", ["your-service.md", "your-application.md", "ci.md", "extend.md"])
+def test_a_how_to_page_reaches_its_first_verdict_soon(page):
     text = (DOCS / page).read_text("utf-8")
     assert len(re.match(r"(?s).*?[✓✗] ", text)[0].split()) <= 400
-    assert len(text.split()) <= 2000
 
 
 def test_the_readme_begins_with_two_commands():
@@ -111,14 +106,14 @@ def test_both_readmes_have_the_same_commands_files_and_outputs():
 
 def test_claims_have_the_same_verdict_in_both_languages():
     chinese = {"yes": "成立", "no": "不成立", "only": "仅当"}
-    english, translated = (_claims(DOCS / name) for name in ("results.md", "results.zh.md"))
+    english, translated = (_claims(DOCS / name) for name in ("questions.md", "results.zh.md"))
     assert len(english) >= 15
     for verdict, translation in zip(english, translated, strict=True):
         assert translation.startswith(chinese[verdict.split()[0]])
 
 
 def test_each_claim_has_one_command_in_both_languages():
-    english, translated = (_claims(DOCS / name, column=4) for name in ("results.md", "results.zh.md"))
+    english, translated = (_claims(DOCS / name, column=4) for name in ("questions.md", "results.zh.md"))
     for cell, translation in zip(english, translated, strict=True):
         [command] = inline_commands(cell)
         assert translation == f"`{command.text}`"
@@ -132,11 +127,10 @@ def test_both_languages_have_the_same_tables():
     assert values([DOCS / "results.zh.md"]) == values(GUIDE) != {}
 
 
-def test_each_classic_mistake_has_an_experiment_and_an_example_in_both_languages():
-    row = re.compile(r"\| `([\w/-]+)`[^|]*\| `chaosctl explore (\S+\.toml)")
-    english, translated = (row.findall((DOCS / name).read_text("utf-8")) for name in (TRANSACTIONS, "results.zh.md"))
-    assert english == translated != []
-    for experiment, example in english:
+def test_each_classic_mistake_has_an_experiment_and_an_example():
+    rows = CLASSIC_MISTAKE.findall((DOCS / "your-application.md").read_text("utf-8"))
+    assert rows != []
+    for experiment, _, example in rows:
         assert (ROOT / "experiments" / f"{experiment}.toml").is_file()
         assert (ROOT / example).is_file()
 
@@ -201,7 +195,7 @@ def checkout(tmp_path):
     return tmp_path
 
 
-PAGES_TO_RUN = [page for page in PAGES if page.name not in ("extend.md", TRANSACTIONS) and find_commands(page)]
+PAGES_TO_RUN = [page for page in PAGES if page.name != "extend.md" and find_commands(page)]
 PAGES_TO_RUN.sort(key=lambda page: page.name == "cheat-sheet.md")  # Last, so that CI runs how-to pages.
 
 
@@ -223,11 +217,13 @@ def test_commands_exit_as_documented(page, size, checkout):
     skipped = {*NOT_RUN, *(table.command for table in TABLES)}
     if page.name == "your-service.md":
         skipped.add("chaosctl run kvd.toml")  # The README has it too.
+    if page.name == "your-application.md":  # The examples have tests of their own.
+        skipped |= {command for _, command, _ in CLASSIC_MISTAKE.findall(page.read_text("utf-8"))}
     if page in GUIDE:  # No later command needs these runs, and another test compares their outputs.
         skipped |= {output.command for output in write_tables.shown(page)}
     if page.name == "results.zh.md":
         skipped |= {output.command for output in PLAIN_OUTPUTS if output.page in GUIDE}
-        skipped |= {command.text for name in ("results.md", TRANSACTIONS) for command in find_commands(DOCS / name)}
+        skipped |= {command.text for command in find_commands(DOCS / "questions.md")}
     failures = []
     for command in dict.fromkeys(find_commands(page)):
         if command.text in skipped or any(word in command.text for word in WORDS_THAT_NEED_SERVERS):
@@ -241,7 +237,7 @@ def test_commands_exit_as_documented(page, size, checkout):
             Game(words[1], [], on_processes=False)
             continue
         arguments = nightly_version(words) if size == "long" else fast_version(words)
-        if size == "short" and page.name == "results.md" and arguments[0] == "compare":  # Together 40 simulations.
+        if size == "short" and page.name == "questions.md" and arguments[0] == "compare":  # Together 40 simulations.
             arguments = ["validate", *_options_of_compare(arguments[1:])["experiments"]]
         result = CliRunner().invoke(app, arguments)
         only_validates = arguments[0] == "validate" or "--print" in arguments
@@ -276,12 +272,12 @@ def test_no_exemption_is_unused():
 
 @pytest.mark.parametrize(
     ("page", "name"),
-    [(ROOT / "README.md", "kvd"), (DOCS / "your-service.md", "kvd"), (DOCS / "your-election.md", "election")],
+    [(ROOT / "README.md", "kvd"), (DOCS / "your-service.md", "kvd"), (DOCS / "your-service.md", "election")],
 )
 def test_the_service_is_shown_as_it_is(page, name):
     blocks = re.findall(r"```toml\n(.*?)```", page.read_text("utf-8"), re.DOTALL)
-    shown = next(block for block in blocks if "[system.service]" in block)
-    assert shown in (ROOT / "examples" / name / f"{name}.toml").read_text("utf-8")
+    example = (ROOT / "examples" / name / f"{name}.toml").read_text("utf-8")
+    assert any(block in example for block in blocks if "[system.service]" in block)
 
 
 def test_github_workflow_is_valid():
