@@ -37,6 +37,7 @@ HEADER = ["experiment", "version", "finding", "control", "source"]
 class Finding(msgspec.Struct, forbid_unknown_fields=True):
     """A table of findings.toml. It names its packages for one of the three installers."""
 
+    summary: str
     command: list[str]
     shows: str = ""
     violates: str = ""
@@ -86,7 +87,7 @@ def repeat(name: str, finding: Finding) -> list[str] | None:
             found += islice(_descriptions(finding, report), 1)
     if not found:
         return None
-    shown = found[0] + f" Found in {len(found)} of {finding.tries} searches." * (finding.tries > 1)
+    shown = finding.summary + f" Found in {len(found)} of {finding.tries} searches." * (finding.tries > 1)
     control = "none"
     if finding.control:
         if not _run(name, finding, finding.control, ExitCode.PASSED):
@@ -97,7 +98,7 @@ def repeat(name: str, finding: Finding) -> list[str] | None:
             return None
         control = f"`{program}` {program_version(find_program(program), '--version')}: pass"
     source = f"[{'#'.join(finding.source.split('/')[-3::2])}]({finding.source})" if finding.source else "none known"
-    return [f"`{name}`", f"`{packages[0]}`", shown.replace("*", "\\*"), control, source]
+    return [f"`{name}`", f"`{packages[0]}`", shown, control, source]
 
 
 def _run(name: str, finding: Finding, packages: list[str], expected: ExitCode) -> dict[str, Any] | None:

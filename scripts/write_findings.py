@@ -14,25 +14,14 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, NamedTuple, TypeVar
 
-import msgspec
-
-from chaosctl.analysis.facts.phases import Phases
 from chaosctl.experiment import library
-from chaosctl.experiment.load import load_file
-from chaosctl.experiment.model import Experiment
-from chaosctl.experiment.values import toml_text
-from chaosctl.recording.files.stored_run import read_run
-from chaosctl.reports.wording.fault_text import describe_fault
-from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.planning import load_plan
-from chaosctl.services.experiment.model import ServiceExperiment, ServiceTable
-from chaosctl.services.servers.system import load_system
 from chaosctl.support.errors import BadInput, MissingRequirement
 
 ROOT = Path(__file__).parents[1]
 PAGE = ROOT / "docs" / "results.md"
 TABLE = re.compile(r"(?<=<!-- findings -->\n)(?:\|.*\n)*(?=<!-- end -->)")
-HEADER = ["experiment", "version", "setting", "fault", "what clients saw", "control", "source"]
+HEADER = ["experiment", "version", "finding", "control", "source"]
 
 FindingT = TypeVar("FindingT")
 
@@ -40,6 +29,8 @@ FindingT = TypeVar("FindingT")
 class Finding(NamedTuple):
     """A published bug that a built-in experiment reproduces."""
 
+    summary: str
+    """What goes wrong, in one plain sentence."""
     control: str
     """The built-in experiment whose settings prevent the bug."""
     title: str
@@ -48,57 +39,85 @@ class Finding(NamedTuple):
 
 FINDINGS = {
     "etcd/lock-lease": Finding(
-        "etcd/lock-tokens", "Jepsen: etcd 3.4.3 (2020)", "https://jepsen.io/analyses/etcd-3.4.3"
+        "Two clients hold one lock after its lease expires.",
+        "etcd/lock-tokens",
+        "Jepsen: etcd 3.4.3 (2020)",
+        "https://jepsen.io/analyses/etcd-3.4.3",
     ),
     "etcd/serializable": Finding(
-        "etcd/partition", "Jepsen: etcd 3.4.3 (2020)", "https://jepsen.io/analyses/etcd-3.4.3"
+        "With serializable reads, an isolated node returns stale values.",
+        "etcd/partition",
+        "Jepsen: etcd 3.4.3 (2020)",
+        "https://jepsen.io/analyses/etcd-3.4.3",
     ),
     "galera/lost-update": Finding(
+        "Concurrent transactions overwrite each other's updates.",
         "galera/snapshot-isolation",
         "Jepsen: MariaDB Galera Cluster 12.1.2 (2026)",
         "https://jepsen.io/analyses/mariadb-galera-cluster-12.1.2",
     ),
     "galera/stale": Finding(
+        "A read misses a committed write.",
         "galera/sync-wait",
         "Jepsen: MariaDB Galera Cluster 12.1.2 (2026)",
         "https://jepsen.io/analyses/mariadb-galera-cluster-12.1.2",
     ),
     "mariadb/repeatable-read": Finding(
-        "mariadb/snapshot-isolation", "Jepsen: MySQL 8.0.34 (2023)", "https://jepsen.io/analyses/mysql-8.0.34"
+        "Repeatable read allows lost updates.",
+        "mariadb/snapshot-isolation",
+        "Jepsen: MySQL 8.0.34 (2023)",
+        "https://jepsen.io/analyses/mysql-8.0.34",
     ),
     "nats/power-cut": Finding(
-        "nats/power-cut-always", "Jepsen: NATS 2.12.1 (2025)", "https://jepsen.io/analyses/nats-2.12.1"
+        "A power cut loses acknowledged messages.",
+        "nats/power-cut-always",
+        "Jepsen: NATS 2.12.1 (2025)",
+        "https://jepsen.io/analyses/nats-2.12.1",
     ),
     "postgresql/asynchronous": Finding(
+        "With asynchronous replication, a failover loses commits.",
         "postgresql/synchronous",
         "PostgreSQL: synchronous replication",
         "https://www.postgresql.org/docs/current/warm-standby.html#SYNCHRONOUS-REPLICATION",
     ),
     "postgresql/long-fork": Finding(
+        "Nodes disagree about the order of commits.",
         "postgresql/reads-on-primary",
         "Jepsen: Amazon RDS for PostgreSQL 17.4 (2025)",
         "https://jepsen.io/analyses/amazon-rds-for-postgresql-17.4",
     ),
     "postgresql/repeatable-read": Finding(
-        "postgresql/serializable", "Jepsen: PostgreSQL 12.3 (2020)", "https://jepsen.io/analyses/postgresql-12.3"
+        "Repeatable read allows write skew.",
+        "postgresql/serializable",
+        "Jepsen: PostgreSQL 12.3 (2020)",
+        "https://jepsen.io/analyses/postgresql-12.3",
     ),
     "rabbitmq/mirrored": Finding(
-        "rabbitmq/quorum", "Jepsen: RabbitMQ (2014)", "https://aphyr.com/posts/315-call-me-maybe-rabbitmq"
+        "A mirrored queue loses acknowledged messages.",
+        "rabbitmq/quorum",
+        "Jepsen: RabbitMQ (2014)",
+        "https://aphyr.com/posts/315-call-me-maybe-rabbitmq",
     ),
     "redis-sentinel/partition": Finding(
-        "redis-sentinel/min-replicas", "Jepsen: Redis (2013)", "https://aphyr.com/posts/283-jepsen-redis"
+        "An isolated primary loses writes, even if it requires a replica.",
+        "redis-sentinel/min-replicas",
+        "Jepsen: Redis (2013)",
+        "https://aphyr.com/posts/283-jepsen-redis",
     ),
     "redis-sentinel/power-cut": Finding(
+        "With one fsync per second, a power cut loses writes.",
         "redis-sentinel/power-cut-always",
         "Redis persistence",
         "https://redis.io/docs/latest/operate/oss_and_stack/management/persistence/",
     ),
     "zookeeper/stale-leader": Finding(
+        "A stale leader returns old values, even after `sync`.",
         "zookeeper/write-first",
         "ZOOKEEPER-1675: make sync a quorum operation",
         "https://issues.apache.org/jira/browse/ZOOKEEPER-1675",
     ),
     "zookeeper/stale": Finding(
+        "Without `sync`, reads return stale values.",
         "zookeeper/sync",
         "ZooKeeper's consistency guarantees",
         "https://zookeeper.apache.org/doc/r3.8.0/zookeeperProgrammers.html#ch_zkGuarantees",
@@ -112,14 +131,13 @@ def repeat(name: str, finding: Finding) -> list[str] | None:
     report, control_report = _run(name), _run(finding.control)
     if report is None or control_report is None:
         return None
-    experiment, control = (load_file(library.find_experiment(each), catalogue()) for each in (name, finding.control))
+    results = [check["result"] for check in control_report["verdict"]["checks"].values()]
+    control_result = "fail" if "fail" in results else "pass"
     return [
         f"`{name}`",
         report["versions"]["system"],
-        _setting(experiment, control),
-        _faults(Path(report["folder"])),
-        _outcome(report),
-        f"{_setting(control, experiment, finding.control)}: {_outcome(control_report)}",
+        finding.summary,
+        f"`{finding.control}`: {control_result}",
         f"[{finding.title}]({finding.link})",
     ]
 
@@ -132,39 +150,6 @@ def _run(name: str) -> dict[str, Any] | None:
     report: dict[str, Any] = json.loads(result.stdout) if result.stdout else {}
     print(report["verdict"]["why"] if report else result.stderr.strip(), file=sys.stderr)
     return report if result.returncode == 0 else None
-
-
-def _setting(one: Experiment, other: Experiment, name: str = "") -> str:
-    """Format the options in which `one` differs from `other`. Fall back to `name`, then to its explicit options."""
-    mine, others = _options(one), _options(other)
-    service = _server(one)
-    shown = {key: value for key, value in mine.items() if value != others[key]} or (service.options if not name else {})
-    return ", ".join(f"`{key} = {toml_text(value)}`" for key, value in shown.items()) or f"`{name or 'default'}`"
-
-
-def _server(experiment: Experiment) -> ServiceTable:
-    server = experiment.system.tested_server if isinstance(experiment, ServiceExperiment) else None
-    assert server is not None, "findings are about real systems"
-    return server
-
-
-def _options(experiment: Experiment) -> dict[str, Any]:
-    service = _server(experiment)
-    assert service.kind is not None, "findings are about built-in systems"
-    return msgspec.structs.asdict(load_system(service.kind).Options(**service.options))
-
-
-def _faults(folder: Path) -> str:
-    """Return what the faults of a run did, each kind once."""
-    run = read_run(ROOT / folder)
-    clauses = [describe_fault(one.row, run.recording.info.nodes) for one in Phases.of(run.recording).faults]
-    return "; ".join(dict.fromkeys(clauses)) or "none"
-
-
-def _outcome(report: dict[str, Any]) -> str:
-    """Return the first sentence of the first failed check."""
-    failed = [check["why"] for check in report["verdict"]["checks"].values() if check["result"] == "fail"]
-    return re.split(r"\.(?= |$)", failed[0])[0] if failed else "all checks passed"
 
 
 def write(row: list[str], table: re.Pattern[str] = TABLE, header: list[str] = HEADER) -> None:

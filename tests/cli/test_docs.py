@@ -336,6 +336,7 @@ def test_findings_in_applications_have_valid_files_and_a_row():
         load_file(write_application_findings.FOLDER / name / f"{name}.toml", catalogue())
     table = write_application_findings.TABLE.findall((DOCS / "results.md").read_text("utf-8"))[0]
     assert set(re.findall(r"^\| `(\S+)`", table, re.MULTILINE)) == set(names), "make findings"
+    assert [name for name, finding in names.items() if finding.summary not in table] == [], "make findings"
 
 
 @pytest.mark.thorough
@@ -345,3 +346,4 @@ def test_published_findings_name_their_source_and_a_control():
     assert {finding.control for finding in findings.values()} <= set(library.experiment_names()) - set(findings)
     table = write_findings.TABLE.findall((DOCS / "results.md").read_text("utf-8"))[0]
     assert set(re.findall(r"^\| `(\S+)`", table, re.MULTILINE)) <= set(findings), "make findings"
+    assert [name for name, finding in findings.items() if finding.summary not in table] == [], "make findings"
