@@ -23,8 +23,8 @@ SITE = ROOT / "build" / "site"
 PICTURES = (".png", ".gif")
 LINK = re.compile(r"(?<=\]\()[^):#\s]+(?=[#)])")
 """The path in a local Markdown link."""
-MENU_ENTRY = re.compile(r"^[-|] \[([^]]+)\]\(([^):#]+)\)", re.MULTILINE)
-"""The title and the path of a link that begins a list item or a table row."""
+MENU_ENTRY = re.compile(r"^- \[([^]]+)\]\(([^):#]+)\)", re.MULTILINE)
+"""The title and the path of a link that begins a list item."""
 SOURCE_LANGUAGES = {".py": "python", ".toml": "toml", ".json": "json", ".yaml": "yaml", ".js": "js", ".sql": "sql"}
 
 GALLERY = {
@@ -126,12 +126,11 @@ def gallery(reports: Path) -> str:
 
 
 def add_menu(pages: Path) -> None:
-    """Give the site a menu with the groups of docs/README.md, and the reference a submenu from its own index."""
-    home, reference = pages / "index.md", pages / "docs/reference/README.md"
+    """Give the site a menu with the groups of docs/README.md."""
+    home = pages / "index.md"
     _append_toctree(home, [("Gallery", "gallery"), ("All pages", "docs/README"), ("中文", "README.zh")])
     for section in (pages / "docs/README.md").read_text("utf-8").split("\n## ")[1:]:
         _append_toctree(home, MENU_ENTRY.findall(section), caption=section.partition("\n")[0])
-    _append_toctree(reference, MENU_ENTRY.findall(reference.read_text("utf-8")))
 
 
 def _source_page(path: Path) -> str:
