@@ -8,6 +8,7 @@ company may have set its own index. So we hand the usual settings over, and let 
 
 import ast
 import os
+import signal
 import subprocess
 import sys
 import sysconfig
@@ -83,4 +84,5 @@ def _try_silently(command: list[str], variables: dict[str, str]) -> bool:
 
 
 if __name__ == "__main__":
+    signal.signal(signal.SIGINT, signal.SIG_DFL)  # Ctrl-C ends this script without a traceback.
     sys.exit(0 if install(Path(sys.argv[1]), sys.argv[2:]) else 1)

@@ -9,8 +9,11 @@ Each version is installed into a folder of its own below .venv: with pip, with n
 import json
 import os
 import re
+import shutil
+import signal
 import subprocess
 import sys
+import tempfile
 import tomllib
 from collections.abc import Iterator
 from itertools import islice
@@ -18,9 +21,10 @@ from pathlib import Path
 from typing import Any
 
 import msgspec
-from write_findings import ROOT, repeat_all, write
+from write_findings import FINDINGS, ROOT, repeat_all, write
 
 from chaosctl.analysis.verdict.blame import action_behind
+from chaosctl.experiment.suggestions import unknown_name_text
 from chaosctl.faults.node_faults import Operator
 from chaosctl.recording.files.stored_run import StoredRun, read_run
 from chaosctl.reports.details.anomalies import failed_checks
@@ -51,15 +55,22 @@ class Finding(msgspec.Struct, forbid_unknown_fields=True):
     tries: int = 1
 
     @property
+    def packages(self) -> list[str]:
+        """The version that has the bug, followed by what it needs."""
+        return self.pip or self.npm or self.conda
+
+    @property
     def installer(self) -> str:
         return sys.executable if self.pip else "npm" if self.npm else "micromamba"
 
     def install(self, packages: list[str]) -> dict[str, str]:
         """Install these packages unless they are there, and return the environment in which programs find them."""
-        prefix = ROOT / ".venv" / "findings" / safe_name(packages[0])
+        prefix = install_folder(packages)
         if not (prefix / "installed").exists():
+            print(f"Installing {packages[0]} into {os.path.relpath(prefix)} ...", file=sys.stderr, flush=True)
+            shutil.rmtree(prefix, ignore_errors=True)  # An installer may take what an interrupted one left for whole.
             for command in self._install_commands(prefix, packages):
-                subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
+                _run_installer(command)
             (prefix / "installed").touch()
         path = f"{prefix / 'bin'}{os.pathsep}{os.environ['PATH']}"
         return os.environ | {"PATH": path, "NODE_PATH": str(prefix / "node_modules")}
@@ -69,9 +80,35 @@ class Finding(msgspec.Struct, forbid_unknown_fields=True):
             yield [sys.executable, "-m", "venv", "--without-pip", str(prefix)]
             yield [sys.executable, "-m", "pip", "--python", str(prefix / "bin" / "python"), "install", "-qq", *packages]
         elif self.npm:
-            yield ["npm", "install", "--silent", "--prefix", str(prefix), *packages]
+            yield ["npm", "install", "--prefix", str(prefix), *packages]
         else:
             yield ["micromamba", "create", "--yes", "--prefix", str(prefix), "--channel", "conda-forge", *packages]
+
+
+def install_folder(packages: list[str]) -> Path:
+    return ROOT / ".venv" / "findings" / safe_name(packages[0])
+
+
+def _run_installer(command: list[str]) -> None:
+    """Run a command in silence, because pip answers Ctrl-C with a traceback. Exit with its output if it fails."""
+    with tempfile.TemporaryFile("w+", errors="replace") as output:
+        if run_to_its_end(command, stdin=subprocess.DEVNULL, stdout=output, stderr=output):
+            output.seek(0)
+            sys.exit(f"{output.read()}The installation has failed: {' '.join(command)}")
+
+
+def run_to_its_end(command: list[str], **options: Any) -> int:
+    """Return the exit code of a command. After Ctrl-C, which the command gets too, wait for it and then exit.
+
+    `subprocess.run` alone would kill the command before it has stopped the processes that it started.
+    """
+    interrupts = []
+    previous_handler = signal.signal(signal.SIGINT, lambda number, _frame: interrupts.append(number))
+    exit_code = subprocess.call(command, **options)
+    signal.signal(signal.SIGINT, previous_handler)
+    if interrupts:
+        sys.exit(ExitCode.INTERRUPTED)
+    return exit_code
 
 
 def findings() -> dict[str, Finding]:
@@ -80,11 +117,11 @@ def findings() -> dict[str, Finding]:
 
 def repeat(name: str, finding: Finding) -> list[str] | None:
     """Run a finding and its control. Return its table row, or None if either ended unexpectedly."""
-    packages = finding.pip or finding.npm or finding.conda
+    packages = finding.packages
     found: list[str] = []
     for _ in range(finding.tries):
         if report := _run(name, finding, packages, ExitCode.REGRESSED):
-            found += islice(_descriptions(finding, report), 1)
+            found += islice(descriptions(finding, report), 1)
     if not found:
         return None
     shown = finding.summary + f" Found in {len(found)} of {finding.tries} searches." * (finding.tries > 1)
@@ -103,9 +140,9 @@ def repeat(name: str, finding: Finding) -> list[str] | None:
 
 def _run(name: str, finding: Finding, packages: list[str], expected: ExitCode) -> dict[str, Any] | None:
     """Return the JSON result of one version, or None if it ends otherwise. No `packages` means the installed one."""
+    environment = finding.install(packages) if packages else None
     print(f"{name}, {packages[0] if packages else 'as installed'} ...", end=" ", file=sys.stderr, flush=True)
     command = [sys.executable, "-m", "chaosctl", *finding.command, "--json", str(FOLDER / name / f"{name}.toml")]
-    environment = finding.install(packages) if packages else None
     result = subprocess.run(command, cwd=ROOT, env=environment, check=False, capture_output=True, text=True)
     if not result.stdout:
         print(result.stderr.strip(), file=sys.stderr)
@@ -115,7 +152,7 @@ def _run(name: str, finding: Finding, packages: list[str], expected: ExitCode) -
     return report if result.returncode == expected else None
 
 
-def _descriptions(finding: Finding, report: dict[str, Any]) -> Iterator[str]:
+def descriptions(finding: Finding, report: dict[str, Any]) -> Iterator[str]:
     """Yield what a result says about this bug, which is nothing if it has failed for another reason."""
     if finding.shows:
         sentences = [sentence for each in report["findings"] for sentence in _sentences(each)]
@@ -150,6 +187,9 @@ def _missing_software(_name: str, finding: Finding) -> str:
 
 
 def main(word: str = "") -> None:
+    names = [*findings(), *FINDINGS]  # `make findings` gives its word to both scripts.
+    if not any(word in name for name in names):
+        sys.exit(f"ONLY: {unknown_name_text('finding', word, names)}")
     repeat_all(findings(), word, _missing_software, repeat, lambda row: write(row, TABLE, HEADER))
 
 

@@ -47,7 +47,7 @@ def test_make_help_lists_every_target_and_contributing_names_each_once():
     output = subprocess.check_output(["make", "help"], cwd=ROOT, text=True)
     listed = re.findall(r"^  ([a-z-]+) ", output, re.MULTILINE)
     assert sorted(listed) == sorted(TARGETS - {"help"})
-    assert len(listed) <= 15
+    assert len(listed) <= 16
 
     named = re.findall(r"(?:`|^    )make ([a-z-]+)", (ROOT / "CONTRIBUTING.md").read_text("utf-8"), re.MULTILINE)
     assert sorted(named) == sorted(TARGETS)

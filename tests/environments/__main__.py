@@ -163,7 +163,7 @@ def _commands(place: Place) -> Iterator[DocCommand]:
     for command in dict.fromkeys([*find_commands(ROOT / "README.md"), *FIRST_EXAMPLES]):
         if "play" in command.text or command.text == "make site":  # These need a player, or a browser.
             continue
-        if not command.text.startswith("make findings"):  # The release check has steps for these.
+        if not command.text.startswith("make bug"):  # The release check has steps for these.
             yield command
     if place.has_cluster:
         yield DocCommand(f"python ../checkout/tests/environments/on_cluster.py {search.text}", search.exit_code)
