@@ -1,4 +1,5 @@
-# chaosctl in a container, which starts Compose projects through the socket of the engine. See docs/compose.md.
+# chaosctl in a container, which starts Compose projects through the socket of the engine.
+# See docs/your-application.md.
 ARG DOCKER_IMAGE=docker:cli
 ARG PYTHON_IMAGE=python:3.12-slim
 

@@ -1,4 +1,4 @@
-# Runs the searches that take hours, and builds the wheel of a tag. It publishes nothing.
+# Runs the searches that take hours, and builds the packages of a tag. It publishes nothing.
 name: release
 on:
   push:
@@ -33,7 +33,7 @@ jobs:
         run: sed -i s/bookworm-updates/trixie/ /etc/apt/sources.list.d/debian.sources && apt-get update && apt-get install --yes nats-server/trixie
       - uses: mamba-org/setup-micromamba@v2  # For old versions of some programs, and for other versions of Python.
       - run: make release-check ${{ matrix.steps }}
-  wheel:
+  packages:
     if: github.ref_type == 'tag'
     runs-on: ubuntu-latest
     timeout-minutes: 15
@@ -41,10 +41,13 @@ jobs:
       - uses: actions/checkout@v4
       - uses: actions/setup-python@v5
         with: { python-version: "3.11" }
-      - run: pip wheel --no-deps --wheel-dir dist .
+      - name: Build the sdist, and the wheel from it
+        run: pip install build && python -m build
+        env:  # The README's links and pictures lead there from a package index.
+          CHAOSCTL_REPOSITORY: ${{ github.server_url }}/${{ github.repository }}
       - name: The wheel runs an experiment in an empty folder
         run: pip install dist/*.whl && cd "$(mktemp -d)" && chaosctl run raft/crash && chaosctl report --html
       - name: The tag names the version of the wheel
         run: ls "dist/chaosctl-${GITHUB_REF_NAME#v}-py3-none-any.whl"
       - uses: actions/upload-artifact@v4
-        with: { name: wheel, path: dist/ }
+        with: { name: packages, path: dist/ }
