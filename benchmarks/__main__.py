@@ -1,4 +1,4 @@
-"""`python -m benchmarks`: run the scripts, and write their rows to the table in README.md."""
+"""`python -m benchmarks`: run the scripts, and write their rows to the table in results.md."""
 
 import importlib
 from pathlib import Path
@@ -9,7 +9,7 @@ import typer
 from benchmarks.rows import Size
 from benchmarks.table import SCRIPTS, format_heading, format_row, replace_rows
 
-PAGE = Path(__file__).with_name("README.md")
+PAGE = Path(__file__).with_name("results.md")
 
 app = typer.Typer(add_completion=False, pretty_exceptions_enable=False)
 
@@ -19,7 +19,7 @@ def main(
     scripts: Annotated[list[str] | None, typer.Argument(help="Default: all")] = None,
     size: Annotated[Size, typer.Option(help="Results of the size tiny are only printed.")] = Size.NORMAL,
 ) -> None:
-    """Run benchmarks, and replace their rows in benchmarks/README.md.
+    """Run benchmarks, and replace their rows in benchmarks/results.md.
 
     A missed goal is a result. Only a script that crashes makes this command fail.
     """

@@ -1,4 +1,4 @@
-"""The Markdown table at the end of README.md, with a heading and rows for each script, and its summary at the top."""
+"""The Markdown table in results.md, with a heading and rows for each script, and its summary at the top."""
 
 import math
 import os

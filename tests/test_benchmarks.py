@@ -13,7 +13,7 @@ from tests.tiny_benchmarks import assert_tiny_run_works
 
 @pytest.fixture(autouse=True)
 def page(tmp_path, monkeypatch):
-    file = tmp_path / "README.md"
+    file = tmp_path / "results.md"
     file.write_text("Introduction\n")
     monkeypatch.setattr("benchmarks.__main__.PAGE", file)
     return file
@@ -79,7 +79,7 @@ def test_crashing_script_fails_the_command_and_writes_nothing(bench, page):
 
 @pytest.mark.thorough
 def test_the_page_begins_with_ten_rows_of_its_table():
-    summary, _, rest = PAGE.read_text("utf-8").partition("\n## ")
+    summary, _, rest = PAGE.read_text("utf-8").partition("\n## All measurements")
     rows = [
         line.removeprefix(f"| {question} |")
         for question in SUMMARY
