@@ -44,6 +44,24 @@ jobs:
       - run: make demo
       - run: make test
       - run: . .venv/bin/activate && chaosctl explore examples/tickets/locked.toml
+  simulated:  # These tests need nothing of Unix. Real processes do not run on Windows.
+    strategy:
+      fail-fast: false
+      matrix:
+        os: [macos-latest, windows-latest]
+    runs-on: ${{ matrix.os }}
+    timeout-minutes: 45
+    defaults:
+      run: { shell: bash }  # PowerShell would ignore the failure of any command but the last of a step.
+    steps:
+      - run: git config --global core.autocrlf false  # Some tests compare files byte for byte.
+      - uses: actions/checkout@v4
+      - uses: actions/setup-python@v5
+        with: { python-version: "3.12" }
+      - run: python -m pip install --constraint requirements-dev.txt --editable ".[dev]"
+      - run: chaosctl run --simulate raft/crash && chaosctl report --html
+      - run: python -m pytest --timeout 300 -m "not processes and not conformance" tests/analysis tests/node tests/patterns
+        env: { PYTHONUTF8: "1" }  # Some tests read files without naming the encoding.
   site:
     runs-on: ubuntu-latest
     timeout-minutes: 15
