@@ -100,3 +100,9 @@ class Screen:
     def main_notes(self) -> list[NoteLine]:
         """The notes without those that only a whole report shows."""
         return [note for note in self.notes if note.label != DETAIL]
+
+    @property
+    def next_steps(self) -> list[NextCommand]:
+        """The commands. For an unknown verdict, the page that says what to do about it comes first."""
+        page = NextCommand("Help", "docs/troubleshooting.md in chaosctl's repository")
+        return [page, *self.commands] if self.headline.result is Verdict.UNKNOWN else [*self.commands]

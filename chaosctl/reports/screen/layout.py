@@ -77,7 +77,7 @@ def screen_lines(screen: Screen, symbols: Symbols, *, is_whole: bool = False) ->
 def has_room_for(screen: Screen) -> bool:
     """Return whether a screen keeps the empty lines between its blocks, and the whole labels of its strip."""
     labels = [row.label for row in screen.strip.rows] if screen.strip else []
-    blocks = [screen.gate, screen.strip, screen.table, screen.steps, [*screen.notes, *screen.commands]]
+    blocks = [screen.gate, screen.strip, screen.table, screen.steps, [*screen.notes, *screen.next_steps]]
     lines = [line.plain for line in screen_lines(screen, UNICODE)]
     has_all_gaps = lines.count("") == sum(map(bool, blocks))
     return has_all_gaps and all(text_width(label) <= MAX_NAME_WIDTH for label in labels)
@@ -209,7 +209,7 @@ def _last_lines(screen: Screen, symbols: Symbols, *, is_whole: bool) -> Iterator
     """Yield the first notes and the commands, whose labels share a column."""
     note_lines = sys.maxsize if is_whole else MAX_NOTE_LINES
     notes = screen.notes if is_whole else screen.main_notes[:note_lines]
-    entries: list[NoteLine | NextCommand] = [*notes, *screen.commands]
+    entries: list[NoteLine | NextCommand] = [*notes, *screen.next_steps]
     width = max((text_width(entry.label) for entry in entries), default=0)
     for note in notes:
         lines = _labelled(_margin(note.label, width), note.text, symbols, sys.maxsize)
@@ -217,7 +217,7 @@ def _last_lines(screen: Screen, symbols: Symbols, *, is_whole: bool) -> Iterator
             continue
         yield from _labelled(_margin(note.label, width), note.text, symbols, note_lines)
         note_lines -= len(lines)
-    yield from command_lines(screen.commands, width)
+    yield from command_lines(screen.next_steps, width)
 
 
 def command_lines(commands: Sequence[NextCommand], label_width: int = 0) -> Iterator[Text]:
