@@ -249,18 +249,11 @@ def test_commands_exit_as_documented(page, size, checkout):
 
 @pytest.mark.conformance
 def test_the_edits_of_the_tutorial_end_as_it_says():
-    fault, threshold, other_faults, _ = re.findall(
-        r"```toml\n(.*?)```", (DOCS / "tutorial.md").read_text("utf-8"), re.DOTALL
-    )
+    _, fault, threshold = re.findall(r"```toml\n(.*?)```", (DOCS / "tutorial.md").read_text("utf-8"), re.DOTALL)
     CliRunner().invoke(app, ["new", "my-test", "--pattern", "raft-election"])
     file = Path("my-test.toml")
     edited = file.read_text().replace("[expect]", f"{fault}[expect]") + threshold
-    without_faults = edited[: edited.index("[[faults]]")] + edited[edited.index("[expect]") :]
-    for text, exit_code in (
-        (edited, 0),
-        (edited.replace("< 500ms", "< 50ms"), 1),
-        (without_faults.removesuffix(threshold).replace("[system]", f"{other_faults}[system]"), 0),
-    ):
+    for text, exit_code in ((edited, 0), (edited.replace("< 500ms", "< 50ms"), 1)):
         file.write_text(text)
         result = CliRunner().invoke(app, ["run", "--simulate", file.name])
         assert result.exit_code == exit_code, result.output
