@@ -1,12 +1,14 @@
 """Update the tables and command outputs in the documentation by running the commands that the pages show.
 
     python scripts/write_tables.py              # everything: a few minutes
-    python scripts/write_tables.py --outputs    # leave out the tables, which need many runs each
+    python scripts/write_tables.py --outputs    # leave out tables and answers, which need many runs each
     python scripts/write_tables.py failover     # only where the command or the page's path contains this word
 
 A table belongs to the command above it. Its rows are listed in the page, each with a label and where its values are:
 `label | metric/phase/slice`. The command names each metric with `--metric`, so that a reader sees the same.
 A cell is the median of the seeds. If the place ends in `/spread`, it is their lowest and highest value.
+An answer is a paragraph above a command, with values in its sentences. Each is bold, and a comment after it names its
+column and its place: `**0.3 s**<!--2:downtime/all-->`, or `**pass**<!--1:verdict-->`.
 A table of crashes is the short version of "what if it crashes here?" in `chaosctl list patterns NAME`.
 An output is a `console` block that begins with `$ chaosctl ...`. The command runs beside `examples/` and the files
 that its page asks the reader to save. `chaosctl report` reports the `chaosctl run` above it. A block whose first line
@@ -23,7 +25,7 @@ import sys
 import tempfile
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from functools import cache
+from functools import cache, partial
 from itertools import groupby, takewhile
 from operator import itemgetter
 from pathlib import Path
@@ -49,7 +51,12 @@ CRASHES = re.compile(
     re.MULTILINE,
 )
 CONSOLE = re.compile(r"^```console\n\$ (?P<command>chaosctl .+)\n(?P<written>(?:(?!```).*\n)*)(?=```$)", re.MULTILINE)
-BLOCKS = (TABLE, CRASHES, CONSOLE)
+VALUE = re.compile(r"\*\*[^*]+\*\*(?P<comment><!--(?P<column>\d+):(?P<place>\S+?)-->)")
+ANSWER = re.compile(
+    r"(?<=\n\n)(?P<written>(?:.+\n)*?.*\*\*<!--.*\n(?:.+\n)*)(?=\n    (?P<command>chaosctl compare .+?)(?: +#.*)?$)",
+    re.MULTILINE,
+)
+BLOCKS = (TABLE, CRASHES, CONSOLE, ANSWER)
 RUN = re.compile(r"^(?:    |\$ )(chaosctl run .+)", re.MULTILINE)
 FILE_TO_SAVE = re.compile(r"(?:Save it as|保存为) `(.+?)`.\n\n```\w+\n(.*?)```", re.DOTALL)
 """The name and the content of a file that a page asks its reader to create."""
@@ -59,14 +66,15 @@ NAMED_FILE = re.compile(r"```(?:python|toml)\n# (\w+\.\w+)\n(.*?)```", re.DOTALL
 
 @dataclass(frozen=True)
 class Shown:
-    """A generated block of a page: a table of a command's metrics, or its output."""
+    """A generated block of a page: a table of a command's metrics, an answer with some of them, or its output."""
 
     page: Path
     command: str
     written: tuple[str, ...]
     rows: tuple[tuple[str, str], ...]
     """The (label, "metric/phase/slice") of each table row. Empty for an output."""
-    is_crash_table: bool
+    block: re.Pattern[str]
+    """Which of BLOCKS it is."""
     reported_run: str
     """The command whose run a `chaosctl report` shows. Empty for any other command."""
 
@@ -74,7 +82,10 @@ class Shown:
         """Run the command, and return the lines that the page should have."""
         if self.rows:
             return _table(json.loads(_output(f"{self.command} --json")), self.rows)
-        if self.is_crash_table:
+        if self.block is ANSWER:
+            document = json.loads(_output(f"{self.command} --json"))
+            return [VALUE.sub(partial(_current_value, document), line) for line in self.written]
+        if self.block is CRASHES:
             (pattern,) = json.loads(_output(f"{self.command} --json"))["patterns"]
             return _crash_table(pattern["crashes"]["rows"])
         output = _output(self.command, self.page, after=self.reported_run)
@@ -100,7 +111,7 @@ def _shown(page: Path, match: re.Match[str]) -> Shown:
     written = tuple(match["written"].splitlines())
     command = match["command"]
     reported_run = RUN.findall(match.string, 0, match.start())[-1] if command.startswith("chaosctl report") else ""
-    return Shown(page, command, written, tuple(labels), match.re is CRASHES, reported_run)  # type: ignore[arg-type]
+    return Shown(page, command, written, tuple(labels), match.re, reported_run)  # type: ignore[arg-type]
 
 
 def arguments(command: str) -> list[str]:
@@ -140,12 +151,27 @@ def _table(document: dict[str, Any], rows: Sequence[tuple[str, str]]) -> list[st
     columns = document["columns"]
     lines = [["", *(label_text(column["label"], ", ") for column in columns)], ["---", *["---:"] * len(columns)]]
     lines.append(["verdict", *map(_verdict, columns)])
-    metrics = {"/".join((entry["metric"], entry["phase"], *entry["slice"])): entry for entry in document["metrics"]}
+    metrics = _metrics_by_place(document)
     for label, place in rows:
         metric = metrics.get(place.removesuffix(SPREAD), {"values": [None] * len(columns), "unit": ""})
         statistics = ("min", "max") if place.endswith(SPREAD) else ("median",)
         lines.append([label, *(_cell(value, statistics, metric["unit"]) for value in metric["values"])])
     return [f"| {' | '.join(line)} |" for line in lines]
+
+
+def _metrics_by_place(document: dict[str, Any]) -> dict[str, Any]:
+    return {"/".join((entry["metric"], entry["phase"], *entry["slice"])): entry for entry in document["metrics"]}
+
+
+def _current_value(document: dict[str, Any], value: re.Match[str]) -> str:
+    """Return a VALUE of an answer as this comparison has it."""
+    column = int(value["column"]) - 1
+    if value["place"] == "verdict":
+        text = _verdict(document["columns"][column])
+    else:
+        metric = _metrics_by_place(document)[value["place"]]
+        text = _cell(metric["values"][column], ("median",), metric["unit"])
+    return f"**{text}**{value['comment']}"
 
 
 def _crash_table(rows: Sequence[dict[str, Any]]) -> list[str]:
@@ -185,7 +211,7 @@ def write(page: Path, word: str, *, only_outputs: bool) -> None:
     """Regenerate the blocks whose command or page has `word` in its name, and save the page after each."""
     for entry in shown(page):
         is_selected = word in entry.command or word in str(page.relative_to(ROOT))
-        if is_selected and not (only_outputs and entry.rows):
+        if is_selected and not (only_outputs and entry.block in (TABLE, ANSWER)):
             print(entry.command, file=sys.stderr, flush=True)
             replace = _replacement(entry, entry.today())
             text = page.read_text(encoding="utf-8")

@@ -45,12 +45,14 @@ DOCS = ROOT / "docs"
 GUIDE = sorted(DOCS.glob("guide/[a-z]*.md"))
 PAGES = sorted(set(DOCS.glob("*.md")) - {DOCS / "README.md"}) + GUIDE
 INDEXES = [DOCS / "README.md", ROOT / "examples" / "README.md"]
+QUESTIONS = DOCS / "questions.md"
 READMES = [ROOT / "README.md", ROOT / "README.zh.md"]
 ALL_PAGES = [*READMES, *PAGES]
 WORDS_THAT_NEED_SERVERS = ("transactional-message/redis-", "postgresql", "tickets.toml", "locked.toml", "compose.yaml")
 OUTPUTS = [output for page in (*ALL_PAGES, write_tables.MORE_TABLES) for output in write_tables.shown(page)]
 TABLES = [output for output in OUTPUTS if output.rows]
-PLAIN_OUTPUTS = [output for output in OUTPUTS if not output.rows]
+ANSWERS = [output for output in OUTPUTS if output.block is write_tables.ANSWER]
+PLAIN_OUTPUTS = [output for output in OUTPUTS if output not in TABLES + ANSWERS]
 LINK = re.compile(r"\]\(([^):#]*)(?:#([^)]+))?\)")
 """The end of a local Markdown link, `](file#anchor)`. Either part may be missing."""
 CLASSIC_MISTAKE = re.compile(r"\| `([\w/-]+)`[^|]*\| `(chaosctl explore (\S+\.toml)[^`]*)`")
@@ -79,6 +81,12 @@ def test_index_names_all_that_its_folder_has(index):
     assert {path.name for path in entries if not path.name.startswith((".", "__"))} <= linked
 
 
+def test_the_index_names_every_page():
+    index = DOCS / "README.md"
+    linked = {DOCS / file for file, _ in LINK.findall(index.read_text("utf-8"))}
+    assert set(DOCS.rglob("*.md")) - linked == {index}
+
+
 def _anchors(page):
     """Return the anchors that GitHub gives to the headings of a page."""
     headings = re.findall(r"^#+ (.+)", page.read_text("utf-8"), re.MULTILINE)
@@ -104,27 +112,27 @@ def test_both_readmes_have_the_same_commands_files_and_outputs():
     assert translated == english
 
 
-def test_claims_have_the_same_verdict_in_both_languages():
-    chinese = {"yes": "成立", "no": "不成立", "only": "仅当"}
-    english, translated = (_claims(DOCS / name) for name in ("questions.md", "results.zh.md"))
-    assert len(english) >= 15
-    for verdict, translation in zip(english, translated, strict=True):
-        assert translation.startswith(chinese[verdict.split()[0]])
+def test_each_question_has_an_answer_with_values_from_one_command():
+    questions = QUESTIONS.read_text("utf-8").split("\n### ")[1:]
+    commands = [command.text for command in find_commands(QUESTIONS)]
+    assert commands == [answer.command for answer in ANSWERS]
+    assert len(questions) == len(commands) >= 20
 
 
-def test_each_claim_has_one_command_in_both_languages():
-    english, translated = (_claims(DOCS / name, column=4) for name in ("questions.md", "results.zh.md"))
-    for cell, translation in zip(english, translated, strict=True):
-        [command] = inline_commands(cell)
-        assert translation == f"`{command.text}`"
+def test_questions_have_the_same_answer_and_command_in_both_languages():
+    chinese = {"**Yes": "是", "**No": "否", "**Only": "仅当"}
+    english = [(chinese[re.match(r"\*\*\w+", answer.written[0])[0]], answer.command) for answer in ANSWERS]
+    row = re.compile(r"^\|[^|]+\| (是|否|仅当)[^|]+\| `(.+)` \|$", re.MULTILINE)
+    assert row.findall((DOCS / "results.zh.md").read_text("utf-8")) == english
 
 
-def test_both_languages_have_the_same_tables():
+def test_the_chinese_tables_have_the_values_of_the_guide():
     def values(pages):
         tables = [table for table in TABLES if table.page in pages]
         return {table.command: [line.split("|")[2:] for line in table.written] for table in tables}
 
-    assert values([DOCS / "results.zh.md"]) == values(GUIDE) != {}
+    translated, english = values([DOCS / "results.zh.md"]), values(GUIDE)
+    assert translated == {command: english[command] for command in translated} != {}
 
 
 def test_each_classic_mistake_has_an_experiment_and_an_example():
@@ -133,12 +141,6 @@ def test_each_classic_mistake_has_an_experiment_and_an_example():
     for experiment, _, example in rows:
         assert (ROOT / "experiments" / f"{experiment}.toml").is_file()
         assert (ROOT / example).is_file()
-
-
-def _claims(page, column=2):
-    """Return a column of the last table of a page, counted from 1."""
-    table = page.read_text("utf-8").rpartition("|---|")[2].splitlines()[1:]
-    return [line.split("|")[column].strip() for line in table if line.startswith("|")]
 
 
 # Outputs that the pages show.
@@ -157,6 +159,13 @@ def test_outputs_are_up_to_date(output):
 def test_tables_have_the_values_of_their_commands(table):
     """Another test compares the Chinese tables with the English ones."""
     assert list(table.written) == table.today(), HOW_TO_UPDATE
+
+
+@pytest.mark.rows(ci=2)
+@pytest.mark.thorough
+@pytest.mark.parametrize("answer", ANSWERS, ids=lambda answer: answer.command)
+def test_answers_have_the_values_of_their_commands(answer):
+    assert list(answer.written) == answer.today(), HOW_TO_UPDATE
 
 
 @pytest.mark.thorough
@@ -223,7 +232,7 @@ def test_commands_exit_as_documented(page, size, checkout):
         skipped |= {output.command for output in write_tables.shown(page)}
     if page.name == "results.zh.md":
         skipped |= {output.command for output in PLAIN_OUTPUTS if output.page in GUIDE}
-        skipped |= {command.text for command in find_commands(DOCS / "questions.md")}
+        skipped |= {command.text for command in find_commands(QUESTIONS)}
     failures = []
     for command in dict.fromkeys(find_commands(page)):
         if command.text in skipped or any(word in command.text for word in WORDS_THAT_NEED_SERVERS):
@@ -237,8 +246,6 @@ def test_commands_exit_as_documented(page, size, checkout):
             Game(words[1], [], on_processes=False)
             continue
         arguments = nightly_version(words) if size == "long" else fast_version(words)
-        if size == "short" and page.name == "questions.md" and arguments[0] == "compare":  # Together 40 simulations.
-            arguments = ["validate", *_options_of_compare(arguments[1:])["experiments"]]
         result = CliRunner().invoke(app, arguments)
         only_validates = arguments[0] == "validate" or "--print" in arguments
         expected = 0 if only_validates else command.exit_code
