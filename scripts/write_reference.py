@@ -13,6 +13,9 @@ The type comes from the key's field, and the meaning from its docstring. So does
 "Default: ...". The field's own default is only the last resort, because loading fills in many keys. The page
 shows the example value only for strings and tables, and only if the example above the table lacks the key.
 
+Of a check, a metric, a workload or a command, a page has only the first two paragraphs of the docstring: a definition,
+and an example or what to do. Later paragraphs hold the rare cases, which `chaosctl list` and `--help` show.
+
 An example that begins with `# NAME.toml` is a whole file. Any other one adds to the last whole file above it.
 tests/cli/test_reference.py loads the examples, and compares the documented defaults with what it gets.
 """
@@ -31,12 +34,13 @@ import msgspec
 import tomli
 from typer.main import get_command
 
-from chaosctl.analysis.checks import DURABILITY, describe_check, describe_isolation
+from chaosctl.analysis.checks import CLASSES, DURABILITY, describe_check
 from chaosctl.analysis.checks.isolation.levels import LEVELS
 from chaosctl.analysis.facts.visibility import COMPARE_BY_WORKLOAD
+from chaosctl.analysis.metrics import METRICS
 from chaosctl.applications.experiment.trials import TRIALS, MessageTrigger, TrialTable
 from chaosctl.cli.app import COMMANDS, app
-from chaosctl.cli.entries import catalogue_entries
+from chaosctl.cli.entries import PatternEntry, catalogue_entries
 from chaosctl.experiment import model
 from chaosctl.experiment.fault_table import FaultTable, Match, When
 from chaosctl.experiment.guarantees import PROMISES
@@ -46,9 +50,9 @@ from chaosctl.experiment.toml.docstrings import key_docstrings, option_docstring
 from chaosctl.experiment.toml.type_hints import dict_value_type, is_duration, is_share, list_item_type, union_members
 from chaosctl.experiment.values import ALLOWS_PERCENTAGE, DurationRange, TomlTable, duration_text, toml_text
 from chaosctl.faults.node_faults import Offset
-from chaosctl.patterns import load_pattern
+from chaosctl.patterns import load_pattern, patterns_by_group
 from chaosctl.reports.ci import document
-from chaosctl.runner.catalogue import catalogue, load_fault, load_workload
+from chaosctl.runner.catalogue import load_fault, load_workload
 from chaosctl.runner.subjects import SUBJECTS, load_scope
 from chaosctl.services.experiment.model import RequestTable
 from chaosctl.services.servers import SYSTEMS
@@ -60,6 +64,8 @@ SOURCES = sorted((ROOT / "scripts" / "reference").glob("*.md.in"))
 DIRECTIVE = re.compile(r"^@(?P<name>\w+) ?(?P<argument>.*)(?P<lines>(?:\n.+)*)", re.MULTILINE)
 EXAMPLE = re.compile(r"```toml\n(?:# (\S+\.toml)\n)?(.*?)```", re.DOTALL)
 KEY_HEADINGS = ("key", "type", "default", "meaning")
+SHORT_ROW = 90
+"""Up to this many characters, a repeated row is hardly longer than a link to it."""
 PROGRAM_BESIDE_SERVER = """\
 [system.services.api]
 start = ["python3", "api.py", "{port:8080}", "redis://{redis:6379}"]
@@ -163,9 +169,9 @@ def _expand(directive: re.Match[str]) -> Iterable[str]:
         "patterns": _patterns,
         "workloads": _workloads,
         "servers": _servers,
-        "checks": _checks,
+        "checks": lambda: _checks(argument.split()),
         "levels": _levels,
-        "metrics": _metrics,
+        "metrics": lambda: _metrics(argument.split()),
         "promises": lambda: [_table(("promise", "what it allows", "workloads"), map(_promise_row, PROMISES))],
     }
     return writers[directive["name"]]()
@@ -212,7 +218,8 @@ def _key_row(key: Key) -> tuple[str, ...]:
         annotation = float | str
     name = key.example.partition(" = ")[0]
     type_text, meaning = _type_text(annotation), key.meaning
-    if re.search("string|table|any value", type_text) and not _is_in_example(key):
+    has_own_section = type_text == "list of tables"
+    if re.search("string|table|any value", type_text) and not has_own_section and not _is_in_example(key):
         meaning += f" Example: `{key.example}`"
     return f"`{name}`", type_text, key.default, meaning
 
@@ -265,6 +272,8 @@ def _member_text(member: Any) -> str:
         limits = [(sign, getattr(each, bound, None)) for bound, sign in signs.items() for each in arguments[1:]]
         bounds = ", ".join(f"{sign} {limit}" for sign, limit in limits if limit is not None)
         bounds = re.sub(r"≥ (.+), ≤", r"\1 to", bounds).replace(str(2**63 - 1), "2⁶³ - 1")
+        if (name, bounds) == ("share", "0 to 1"):
+            bounds = ""
         return f"{name} ({bounds})" if bounds else name
     if origin is Literal:
         return " or ".join(f"`{toml_text(choice)}`" for choice in arguments)
@@ -280,17 +289,19 @@ def _commands() -> Iterator[str]:
     group: Any = get_command(app)
     commands = {name: group.get_command(None, name) for name in COMMANDS}
     uses = Counter(row for command in commands.values() for row in _option_rows(command))
-    yield _table(("command", "purpose"), ((_link(name), entry.short_help) for name, entry in COMMANDS.items()))
+    shared: dict[str, str] = {}
+    for (option, meaning), count in uses.most_common():
+        if count > 1:
+            shared.setdefault(option, meaning)  # A rarer meaning stays with its command.
+    yield ", ".join(map(_link, commands))
     yield "### Shared options"
-    yield _table(("option", "meaning"), (row for row, count in uses.items() if count > 1))
+    yield _table(("option", "meaning"), shared.items())
     for name, command in commands.items():
         yield f"### {name}"
         yield f"Usage: `chaosctl {name} {' '.join(command.collect_usage_pieces(command.context_class(command)))}`"
-        for paragraph in command.help.split("\n\n"):
-            if paragraph.startswith("Example: "):
-                yield f"```sh\n{paragraph.removeprefix('Example: ')}\n```"
-            else:
-                yield re.sub(r"(?<!\S)--\w[\w-]*", r"`\g<0>`", paragraph)
+        text, example, *_ = command.help.split("\n\nExample: ")
+        yield re.sub(r"(?<!\S)--\w[\w-]*", r"`\g<0>`", _opening(text))
+        yield f"```sh\n{example}\n```"
         if rows := list(_option_rows(command)):
             yield _table(("option", "meaning"), rows)
 
@@ -307,35 +318,49 @@ def _option_rows(command: Any) -> Iterator[tuple[str, str]]:
 
 
 def _patterns() -> Iterator[str]:
-    yield _table(("pattern", "what it is"), ((_link(each.name), _summary(each.text)) for each in _entries("patterns")))
+    yield "\n".join(f"- {group}: {', '.join(map(_link, names))}" for group, names in patterns_by_group().items())
     for entry in _entries("patterns"):
         pattern = load_pattern(entry.name)
-        placement = pattern.place(["n1", "n2", "n3"], {})
         yield f"## {entry.name}"
         yield entry.text.replace(pattern.summary, f"{pattern.summary}.")
+        yield "\n".join(f"- **{label}:** {text}" for label, text in _pattern_facts(entry).items())
         yield from _options(pattern.options)
-        can_lose_writes = COMPARE_BY_WORKLOAD.keys() & entry.workloads or "broker_sync" in entry.options
-        checks = dict.fromkeys([*entry.checks, DURABILITY] if can_lose_writes else entry.checks)
-        facts = {
-            "Roles": ", ".join(f"`{role}` ({', '.join(nodes)})" for role, nodes in placement.items()),
-            "Workloads": ", ".join(_link(name, "workloads.md") for name in entry.workloads),
-            "Checks": ", ".join(_link(name, "checks.md") for name in checks),
-            "Time to recover": f"{pattern.grace:g} s",
-            "Time to settle": f"{pattern.settle or 0:g} s",
-        }
-        yield "\n".join(f"- **{label}:** {text}" for label, text in facts.items())
         if entry.broken:
-            yield _table(("broken variant", "its bug"), ((f"`{name}`", text) for name, text in entry.broken.items()))
+            yield "Broken variants:"
+            yield "\n".join(f"- `{name}`: {text}" for name, text in entry.broken.items())
+
+
+def _pattern_facts(entry: PatternEntry) -> dict[str, str]:
+    pattern = load_pattern(entry.name)
+    all_nodes = ["n1", "n2", "n3"]
+    roles = [
+        f"`{role}`" if list(nodes) == all_nodes else f"`{role}` ({', '.join(nodes)})"
+        for role, nodes in pattern.place(all_nodes, {}).items()
+    ]
+    checks = [_link(name, "checks.md") for name in entry.checks if name != DURABILITY]
+    if COMPARE_BY_WORKLOAD.keys() & entry.workloads:
+        checks.append(_link(DURABILITY, "checks.md"))
+    elif "broker" in entry.options:
+        checks.append(f"{_link(DURABILITY, 'checks.md')} (with Redis)")
+    facts = {
+        "Roles": ", ".join(roles),
+        "Workloads": ", ".join(_link(name, "workloads.md") for name in entry.workloads),
+        "Checks": ", ".join(checks),
+        "Grace": f"{pattern.grace:g} s",
+    }
+    if pattern.settle:
+        facts["Settle"] = f"{pattern.settle:g} s"
+    return facts
 
 
 def _workloads() -> Iterator[str]:
-    entries = [entry for entry in _entries("workloads") if entry.operations]  # The others are chosen by chaosctl.
-    users = {each.name: [one.name for one in _entries("patterns") if each.name in one.workloads] for each in entries}
-    rows = ((_link(each.name), _names(each.operations), _names(users[each.name]) or "your own") for each in entries)
-    yield _table(("workload", "operations", "patterns"), rows)
-    for entry in entries:
-        yield from (f"### {entry.name}", entry.text)
-        yield from _options(load_workload(entry.name).Options)
+    for entry in _entries("workloads"):
+        if entry.operations:  # The others are chosen by chaosctl.
+            text = _opening(entry.text)
+            yield from (f"### {entry.name}", text)
+            if not all(f"`{operation}`" in text for operation in entry.operations):
+                yield f"Operations: {_names(entry.operations)}."
+            yield from _options(load_workload(entry.name).Options)
 
 
 def _servers() -> Iterator[str]:
@@ -354,26 +379,31 @@ def _servers() -> Iterator[str]:
         yield from _options(server.Options)
 
 
-def _checks() -> Iterator[str]:
-    for name in sorted(set(catalogue().all_checks) - set(LEVELS)):
-        yield from (f"### {name}", describe_check(name))
+def _checks(packages: Sequence[str]) -> Iterator[str]:
+    """Yield the checks whose classes are in these packages."""
+    for package in packages:
+        for name, path in CLASSES.items():
+            if f".{package}." in path:
+                yield from (f"### {name}", _opening(describe_check(name)))
 
 
 def _levels() -> Iterator[str]:
-    _summary, _example, *details = describe_isolation().split("\n\n")  # The page has its own words for the first two.
-    yield from details
     for name in LEVELS:
         yield from (f"### {name}", describe_check(name))
 
 
-def _metrics() -> Iterator[str]:
-    rows = []
-    for entry in _entries("metrics"):
-        selectors = ", ".join(entry.dimensions) or "none"
-        rows.append((_link(entry.name), entry.unit.replace("1/s", "per second"), entry.better or "neither", selectors))
-    yield _table(("metric", "unit", "better", "can be narrowed by"), rows)
-    for entry in _entries("metrics"):
-        yield from (f"### {entry.name}", entry.text)
+def _metrics(modules: Sequence[str]) -> Iterator[str]:
+    """Yield the metrics whose classes are in these modules."""
+    for module in modules:
+        for entry in _entries("metrics"):
+            if f".{module}:" in METRICS[entry.name]:
+                selectors = f" Selectors: {_names(entry.dimensions)}." if entry.dimensions else ""
+                yield from (f"### {entry.name}", _opening(entry.text), f"Unit: {entry.unit}.{selectors}")
+
+
+def _opening(docstring: str) -> str:
+    """Return the first two paragraphs of a docstring. A list is part of the paragraph that ends with a colon."""
+    return "\n\n".join(re.split(r"(?<!:)\n\n", docstring)[:2])
 
 
 def _promise_row(name: str) -> tuple[str, ...]:
@@ -407,9 +437,10 @@ def _without_repeated_rows(page: str) -> str:
             continue
         titles, rule, *rows = paragraph.splitlines()
         links = []
-        for section, count in Counter(sections.setdefault(row, heading) for row in rows).items():
-            if section != heading and count > 1:  # A single row is read faster than a link is followed.
-                links.append(_link_to_rows(section, [row for row in rows if sections[row] == section]))
+        for section in dict.fromkeys(sections.setdefault(row, heading) for row in rows):
+            shared = [row for row in rows if sections[row] == section]
+            if section != heading and (shared == rows or len("".join(shared)) > SHORT_ROW):
+                links.append(_link_to_rows(section, shared))
                 rows = [row for row in rows if sections[row] != section]
         if rows:
             paragraphs.append("\n".join([titles, rule, *rows]))
@@ -429,10 +460,6 @@ def _link(name: str, page: str = "") -> str:
 
 def _names(names: Iterable[str]) -> str:
     return ", ".join(f"`{name}`" for name in names)
-
-
-def _summary(text: str) -> str:
-    return text.partition("\n")[0]
 
 
 if __name__ == "__main__":

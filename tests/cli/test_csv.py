@@ -12,7 +12,7 @@ from tests.cli.ci_results import FAILING_EXPERIMENT, PASSING_EXPERIMENT
 from tests.cli.commands import chaosctl, write
 from tests.logs import renew_digests
 
-PAGE = Path(__file__).parents[2] / "docs/many-runs.md"
+PAGE = Path(__file__).parents[2] / "docs/reference/commands.md"
 
 ENDLESS_OUTAGE = PASSING_EXPERIMENT + 'faults = [{ kind = "crash", target = "n1", at = "200ms" }]'
 
@@ -58,7 +58,7 @@ def test_a_run_without_metrics_has_empty_values_and_results_cannot_plant_a_formu
 @pytest.mark.conformance
 @pytest.mark.processes
 def test_the_docs_load_a_comparison_into_pandas():
-    page = PAGE.read_text("utf-8")
+    page = PAGE.read_text("utf-8").partition("## Load the numbers into pandas")[2]
     [(command, file, script)] = re.findall(r"(?s)```sh\nchaosctl (.*?) > (\S+).*?```python\n(.*?)```", page)
     write({file: chaosctl(command).stdout, "load.py": script})
     table = runpy.run_path("load.py")["availability"]

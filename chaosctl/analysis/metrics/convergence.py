@@ -42,9 +42,11 @@ class ConvergenceTime:
     """Longest time until a write was visible everywhere.
 
     If a write is acknowledged at 2 s and the last read that misses it begins at 2.4 s, the value is 0.4 s. The write
-    may have arrived later than that: until every node was read again, or until all replicas reported the same version
-    (event `stored`). So the true value is in `extra.bounds`, and a threshold between them is `unknown`. More reads of
-    fewer keys narrow the bounds.
+    may have arrived somewhat later, so the value has two bounds, and a threshold between them is `unknown`. More reads
+    of fewer keys narrow the bounds.
+
+    The bounds are in `extra.bounds`. The upper one lasts until every node was read again, or until all replicas
+    reported the same version (event `stored`).
 
     - A store that is checked for linearizability gets exactly 0, if no read missed a write and it reports no versions.
     - Without versions, the bounds follow a write from the grace period only until the load ends, or its last miss.

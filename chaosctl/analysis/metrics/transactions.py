@@ -97,8 +97,7 @@ class InDoubtTime:
 class AbortRate:
     """Fraction of decided transactions that were aborted, by cause.
 
-    `extra.type` names a cause, and `extra.transactions` counts its aborts. Transfers that an outbox's receiver rejected
-    count too. The causes are:
+    A threshold selects a cause with `type`. Transfers that an outbox's receiver rejected count too. The causes are:
 
     - `business-rejection`: insufficient funds, or sold out.
     - `lock-timeout`: a wait for a lock took too long, as in a deadlock.

@@ -3,9 +3,9 @@
     experiment,variant,seed,verdict,caveat,run,metric,phase,slice,value,unit,is_lower_bound
     split,split.toml,1,pass,,,availability,faults,minority,0.0,share,False
 
-`report`, `sweep` and `compare` share these columns: see docs/many-runs.md. If any run has measured a value, every
-run gets a row for it. In a run that lacks the value, the cell is empty, so the run does not vanish from a count of
-rows.
+`report`, `sweep` and `compare` share these columns: see docs/reference/commands.md. If any run has measured a value,
+every run gets a row for it. In a run that lacks the value, the cell is empty, so the run does not vanish from a count
+of rows.
 """
 
 import csv

@@ -62,8 +62,9 @@ class AccountOptions(WorkloadOptions, frozen=True):
 class Account(Workload):
     """Clients `deposit` and `withdraw`, and query the `balance`. Each account entry has a unique number.
 
-    The response contains the position in the ledger. A withdrawal fails if the balance is too low. At the end,
-    clients request the whole ledger from every node.
+    The response contains the position in the ledger. A withdrawal fails if the balance is too low.
+
+    At the end, clients request the whole ledger from every node.
     """
 
     Options = AccountOptions

@@ -114,8 +114,9 @@ class BankOptions(WorkloadOptions, frozen=True):
 class Bank(AuditedWorkload):
     """Clients `transfer` money between accounts, and `audit` the accounts of one node.
 
-    If the system rejects a transfer (insufficient funds, aborted), the operation fails. At the end, clients audit
-    every node.
+    If the system rejects a transfer (insufficient funds, aborted), the operation fails.
+
+    At the end, clients audit every node.
     """
 
     Options = BankOptions
@@ -205,8 +206,9 @@ class OrderOptions(WorkloadOptions, frozen=True):
 class OrderWorkload(AuditedWorkload):
     """Clients `buy` one unit of an item, and `audit` the accounts of one node.
 
-    If the system rejects an order (sold out, insufficient funds, aborted), the operation fails. At the end, clients
-    audit every node.
+    If the system rejects an order (sold out, insufficient funds, aborted), the operation fails.
+
+    At the end, clients audit every node.
     """
 
     Options = OrderOptions

@@ -155,8 +155,9 @@ class FencedWork(Workload):
 class Tasks(Workload):
     """Clients submit tasks with unique numbers, and learn which execution of a task took effect.
 
-    A task may run twice after a failover, but only one execution may take effect. At the end, each node says which one
-    did.
+    A task may run twice after a failover, but only one execution may take effect.
+
+    At the end, each node says which one did.
     """
 
     Options = FinalReadOptions

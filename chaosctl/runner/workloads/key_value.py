@@ -61,7 +61,9 @@ class KeyValueOptions(WorkloadOptions, frozen=True):
 class KeyValueWorkload(Workload):
     """Clients read and write a few keys. Each written value is new, so a read shows which write it saw.
 
-    Values are `[key, value]`. A cas has `[key, [from, to]]`. At the end, clients read every key through every node.
+    Values are `[key, value]`. A cas has `[key, [from, to]]`.
+
+    At the end, clients read every key through every node.
     """
 
     Options = KeyValueOptions

@@ -32,10 +32,7 @@ TREE_FANOUT = {"tree": 2, "tree2": 2, "tree3": 3, "tree4": 4}
 
 
 class EchoWorkload(Workload):
-    """Clients send `echo` with a text, and the node returns the same text.
-
-    Use it to try a new node: the node only has to run and respond.
-    """
+    """Clients send `echo` with a text, and the node returns the same text."""
 
     operations = ("echo",)
     read_only = frozenset({"echo"})

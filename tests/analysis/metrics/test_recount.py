@@ -1,4 +1,4 @@
-"""The script in metrics.md gives chaosctl's upper bound of downtime, and its availability, from the history alone."""
+"""The script recount.py gives chaosctl's upper bound of downtime, and its availability, from the history alone."""
 
 import re
 import subprocess
@@ -9,7 +9,7 @@ import pytest
 
 import chaosctl
 
-PAGE = Path(__file__).parents[3] / "docs" / "reference" / "metrics.md"
+SCRIPT = Path(__file__).parents[3] / "examples" / "histories" / "recount.py"
 
 CRASH = '{ kind = "crash", target = "n1", at = "1s", duration = "600ms" }'
 FAILOVER = '{ kind = "crash", target = "leader", at = "1s" }'
@@ -30,12 +30,11 @@ RUNS = [
 @pytest.mark.thorough
 @pytest.mark.parametrize(("pattern", "faults", "network"), RUNS)
 def test_the_script_of_the_docs_recounts_a_run(pattern, faults, network, tmp_path):
-    [script] = re.findall(r"### Recount it yourself.*?```python\n(.*?)```", PAGE.read_text("utf-8"), re.DOTALL)
     file = tmp_path / "e.toml"
     workload = 'workload = { rate = 30, timeout = "1s" }'
     file.write_text(f'duration = "2s"\nsystem.pattern = "{pattern}"\n{workload}\n{network}\nfaults = [{faults}]')
     run = chaosctl.run(file, simulate=True, seed=1, results=tmp_path)
-    command = [sys.executable, "-c", script, str(run.folder), "2", "1"]
+    command = [sys.executable, SCRIPT, str(run.folder), "2", "1"]
     printed = subprocess.run(command, capture_output=True, text=True, check=True).stdout
     bound_s, availability = map(float, re.findall(r"\d[\d.e-]*", printed))
     assert bound_s == pytest.approx(run.metrics.find("downtime").upper_bound)

@@ -48,6 +48,8 @@ class _MinorityHasClients:
 class NoMinorityProgress:
     """No progress without a quorum: the minority side of a partition completes no operation that starts there.
 
+    The usual cause of a violation is a quorum that counts only the reachable nodes.
+
     Only voting members count, with the pattern's own quorum. With `tie_breaker`, half of them is enough on the side of
     that node. A leader may use a lease that it acquired before the partition. If no such side has clients, the check is
     reported as not applicable.

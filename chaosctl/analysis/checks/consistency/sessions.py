@@ -125,7 +125,10 @@ class SessionGuarantee:
 
 
 class ReadYourWrites(SessionGuarantee):
-    """A client reads its own acknowledged writes, or newer values."""
+    """A client reads its own acknowledged writes, or newer values.
+
+    The usual cause of a violation is a read from a replica that lags behind.
+    """
 
     anomaly = Anomaly("read-your-writes violation", is_main=False)
     guarantee_text = "every process read its own writes"

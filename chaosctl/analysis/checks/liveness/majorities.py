@@ -33,10 +33,11 @@ from chaosctl.recording.recording import Recording
 class MajorityAvailable:
     """During a fault, a healthy majority has a leader within `recovery_timeout`, and a store stays available.
 
-    A service gets this check if three or more of its nodes are peers, unless it promises `no-failover`. Nodes are
-    healthy if no fault affects them, their links to each other, or another service. A leader that is only slow, stalled
-    or partially partitioned requires no failover. Nor is a leader required while a node can start elections but cannot
-    receive messages.
+    A service gets this check if three or more of its nodes are peers, unless it promises `no-failover`.
+
+    Nodes are healthy if no fault affects them, their links to each other, or another service. A leader that is only
+    slow, stalled or partially partitioned requires no failover. Nor is a leader required while a node can start
+    elections but cannot receive messages.
 
     A store fails if losing any one of its nodes makes it unavailable for `recovery_timeout`. If it depends on just one
     node, such as a fixed primary, it passes, and the report names that single point of failure.

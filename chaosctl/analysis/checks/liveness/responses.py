@@ -27,8 +27,9 @@ MIN_IGNORED_REQUESTS = 3
 class WellFormedResponses:
     """Every node sends a well-formed response to each request that it receives.
 
-    chaosctl always checks this for your own nodes. Requests around the time of a fault are exempt, because the node may
-    be waiting for a peer.
+    chaosctl always checks this for your own nodes.
+
+    Requests around the time of a fault are exempt, because the node may be waiting for a peer.
     """
 
     anomaly = Anomaly("ignored request", is_outage=True)

@@ -62,6 +62,8 @@ MAX_CONCURRENT_COMMITS = 10
 class NoFracturedReadsPerNode:
     """Every audit of a node matches its committed transactions, and never sees a partial one.
 
+    For example, one node has both accounts of a transfer, and an audit sees only the debit.
+
     An audit includes every transaction that was committed before the client requested the audit, and none that was
     committed after the response.
     """

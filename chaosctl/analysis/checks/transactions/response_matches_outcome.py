@@ -61,8 +61,10 @@ from chaosctl.recording.recording import Recording
 class ResponseMatchesOutcome:
     """An acknowledged transfer or order takes effect, and a rejected one never does.
 
-    For example, the check fails if a client is told that its transfer was rejected, but the money moves. If the nodes
-    do not report their transactions, chaosctl compares the final balances with the responses that clients received.
+    For example, the check fails if a client is told that its transfer was rejected, but the money moves.
+
+    If the nodes do not report their transactions, chaosctl compares the final balances with the responses that clients
+    received.
     """
 
     anomaly = Anomaly("incorrect response", is_main=False)

@@ -44,6 +44,8 @@ from chaosctl.support.units import END_OF_TIME
 class NoSpuriousAborts:
     """A transfer or order is rejected only if the accounts do not allow it.
 
+    Only rejections for insufficient funds or stock, or for `max_balance`, count.
+
     A rejection requires an account with insufficient funds or stock, or one that would exceed the option `max_balance`.
     Requests that were aborted for other reasons, such as a locked account, do not count, and neither do those whose
     client got no response.

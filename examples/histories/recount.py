@@ -1,0 +1,65 @@
+"""Recount the upper bound of downtime, and the availability of a whole run, from its history alone.
+
+    python recount.py results/raft-crash/latest 3 0.5
+
+The numbers are the run's `duration` and the clients' `timeout`, in seconds. The script is for a fixed rate, and for a
+run without a partition or a default plan, in which the system had started before the first fault. Unlike chaosctl, it
+also counts delayed requests and leaves out the probes of rare reads, which may raise its bound.
+"""
+
+import json
+import statistics
+import sys
+from types import SimpleNamespace
+
+folder, duration, timeout = sys.argv[1], float(sys.argv[2]) * 1e9, float(sys.argv[3]) * 1e9
+
+requests, invoked = [], {}
+for row in map(json.loads, open(f"{folder}/history.jsonl")):
+    if row["type"] == "invoke":
+        invoked[row["process"]] = row
+        continue
+    call = invoked[row["process"]]
+    if call["time"] < 0 or call.get("probe") or call.get("final"):
+        continue
+    ok = row["type"] == "ok" or "refused" in row  # A valid rejection is a success.
+    due = call["time"] - call.get("waited", 0)
+    requests.append(
+        SimpleNamespace(
+            f=call["f"],
+            due=due,
+            sent=call["time"],
+            end=row["time"],
+            ok=ok,
+            in_time=ok and row["time"] <= due + timeout,
+            node=row.get("node"),
+            tried=row.get("refused_by", {}),
+        )
+    )
+
+# Leave out the start of the cluster.
+first = min((r for r in requests if r.in_time), key=lambda r: r.end)
+was_starting = any(first.node in r.tried for r in requests if r.due < first.end)
+counted = [r for r in requests if r.due >= first.end or (r.in_time and not (was_starting and r.tried))]
+start = first.end if counted != requests else min(r.due for r in requests)
+end = max(duration, *(r.sent for r in counted))
+
+
+def gaps(some):
+    """Return the times from each sending of a success to the first response of a success that was sent later."""
+    successes = [r for r in some if r.ok]
+    starts = [start, *(r.sent for r in successes if r.sent > start)]
+    return [(a, min((r.end for r in successes if r.sent > a or a == start), default=end)) for a in starts]
+
+
+bound = max(b - a for a, b in gaps(counted))
+
+# Successful reads must not hide an outage of writes, so a gap of one kind counts if a request failed or hung in it.
+for f in {r.f for r in counted}:
+    some = [r for r in counted if r.f == f]
+    hung = max(50e6, 2 * statistics.median_low([0, *(r.end - r.sent for r in some if r.ok)]))
+    trouble = [r.sent for r in some if not r.ok or r.end - r.sent > hung]
+    bound = max([bound, *(b - a for a, b in gaps(some) if any(a < sent <= b for sent in trouble))])
+
+availability = statistics.mean(r.in_time for r in counted if r.due < duration)
+print("downtime at most", bound / 1e9, "availability", availability)
