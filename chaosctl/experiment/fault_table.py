@@ -176,12 +176,8 @@ class FaultTable(TableModel):
     role or a region means all of its nodes, and `{ random = "worker" }` means one of them. With `every`, `each`
     takes the nodes in turn, once each, as a rolling restart does."""
     adaptive: bool = False
-    """Adapts a step of a run with `wait_for_recovery` to the system, as the default plan does. The step begins when
-    there is exactly one leader. A fault of 2.5 s or more is extended to outlast an election, and continues while a
-    healthy majority has no leader or is unavailable. If no failover happens, the step is retried once after a pause.
-    The step is skipped if its links were idle even in a failover. If it stops a majority of the nodes, its downtime is
-    reported separately. Without a `leader` request, an isolation or a crash also continues while requests through the
-    other nodes fail."""
+    """Lets chaosctl lengthen, repeat or skip this fault to suit the system, as in the default plan. For example, a
+    fault of 2.5 s or more then outlasts an election. This needs `wait_for_recovery`."""
 
     @property
     def file_point(self) -> str:

@@ -6,7 +6,7 @@ line:
     chaosctl test -w broadcast --bin ./node.py --node-count 5 --nemesis partition
 
 The result is ordinary TOML, which `--print` shows and which then runs like any other experiment. Most defaults are
-Maelstrom's, and docs/maelstrom-node.md lists the differences. nemeses.py makes the faults for `--nemesis`.
+Maelstrom's, and docs/reference/maelstrom.md lists the differences. nemeses.py makes the faults for `--nemesis`.
 """
 
 from contextlib import suppress

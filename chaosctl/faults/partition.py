@@ -104,10 +104,9 @@ class Partition(Fault):
     """Which follower loses its `link` from `leader` to `follower` in a run with `wait_for_recovery`, counted in the
     order of the nodes. If an earlier step has cut that link, the next follower is chosen. Default: any."""
     until: Literal["failover", "one-leader"] | None = None
-    """`failover` isolates the leader until a new leader is elected and the stale leader has stepped down. If that took
-    5 s, the partition stays for another 5 s, or for `duration` if that is longer. It needs `shape = "isolate"` and
-    `target = "leader"`. With `one-leader`, any partition outlasts its `duration` while there are two leaders. Both need
-    `wait_for_recovery`, and wait at most for `recovery_timeout`."""
+    """`failover` isolates the leader until a new one is elected and the stale one has stepped down, and then as long
+    again, but at least for `duration`. With `one-leader`, any partition outlasts its `duration` while there are two
+    leaders. Both need `wait_for_recovery`, and wait at most for `recovery_timeout`."""
 
     @property
     def cuts_links(self) -> bool:

@@ -129,8 +129,7 @@ def test_gitlab_job_finds_its_junit_file():
 @pytest.mark.thorough
 def test_the_bisect_recipe_blames_only_a_commit_with_exit_code_1(tmp_path):
     """Each commit has a stand-in for chaosctl with a fixed exit code. Three commits cannot be tested."""
-    page = PAGE.with_name("failed-job.md")
-    [recipe] = re.findall(r"```sh\n(git bisect start.*?)```", page.read_text("utf-8"), re.DOTALL)
+    [recipe] = re.findall(r"```sh\n(git bisect start.*?)```", PAGE.read_text("utf-8"), re.DOTALL)
     history = """
         git init -q && git config user.name test && git config user.email test@example.com
         for code in 0 0 2 3 4 0 1 1; do

@@ -43,7 +43,8 @@ import write_tables
 ROOT = Path(__file__).parents[2]
 DOCS = ROOT / "docs"
 GUIDE = sorted(DOCS.glob("guide/[a-z]*.md"))
-PAGES = sorted(set(DOCS.glob("*.md")) - {DOCS / "README.md"}) + GUIDE
+REFERENCES_WITH_COMMANDS = [DOCS / "reference" / "maelstrom.md", DOCS / "reference" / "servers.md"]
+PAGES = sorted(set(DOCS.glob("*.md")) - {DOCS / "README.md"}) + GUIDE + REFERENCES_WITH_COMMANDS
 INDEXES = [DOCS / "README.md", ROOT / "examples" / "README.md"]
 QUESTIONS = DOCS / "questions.md"
 READMES = [ROOT / "README.md", ROOT / "README.zh.md"]
@@ -65,7 +66,7 @@ HOW_TO_UPDATE = "python scripts/write_tables.py brings the page up to date"
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(
-    "page", ALL_PAGES + INDEXES + sorted(DOCS.glob("reference/*.md")), ids=lambda page: str(page.relative_to(ROOT))
+    "page", sorted({*ALL_PAGES, *INDEXES, *DOCS.glob("reference/*.md")}), ids=lambda page: str(page.relative_to(ROOT))
 )
 def test_links_resolve(page):
     for file, anchor in LINK.findall(page.read_text("utf-8")):
@@ -199,7 +200,7 @@ def checkout(tmp_path):
     for name in ("experiments", "examples", "docs"):
         shutil.copytree(ROOT / name, tmp_path / name)
     (tmp_path / "chaos").mkdir()  # The reader's own experiments, as ci.md assumes them.
-    shutil.copy(library.find_experiment("single/crash"), tmp_path / "chaos/split.toml")
+    shutil.copy(library.find_experiment("single/crash"), tmp_path / "chaos/service.toml")
     assert CliRunner().invoke(app, ["run", "--simulate", "single/crash"]).exit_code == 0
     return tmp_path
 

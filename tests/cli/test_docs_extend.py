@@ -1,6 +1,6 @@
 """A user's own files work as docs/extend.md says, from a working directory that is not theirs.
 
-FILES are the code blocks of that page and of the reference, by the file name in their first comment. The main
+FILES are the code blocks of that page, by the file name in their first comment, and examples/extensions. The main
 example is ids.py, a pattern that hands out IDs. BUGGY_IDS, as on the page, replies before it syncs. FIXED_IDS syncs
 first.
 """
@@ -26,9 +26,11 @@ from chaosctl.search.seed_job import SeedJob, run_seed
 from tests.cli.commands import ON_PROCESSES, run_chaosctl
 from tests.runner.whole_program import echo_experiment
 
-PAGE = (Path(__file__).parents[2] / "docs" / "extend.md").read_text(encoding="utf-8")
-REFERENCE = (Path(__file__).parents[2] / "docs" / "reference" / "python.md").read_text(encoding="utf-8")
-FILES = dict(re.findall(r"```(?:python|toml)\n# (\S+)\n(.*?)```", PAGE + REFERENCE, re.DOTALL))
+ROOT = Path(__file__).parents[2]
+PAGE = (ROOT / "docs" / "extend.md").read_text(encoding="utf-8")
+REFERENCE = (ROOT / "docs" / "reference" / "python.md").read_text(encoding="utf-8")
+FILES = dict(re.findall(r"```(?:python|toml)\n# (\S+)\n(.*?)```", PAGE, re.DOTALL))
+FILES |= {file.name: file.read_text(encoding="utf-8") for file in (ROOT / "examples" / "extensions").glob("*.*")}
 SYNC_LINE = "        await self.store.sync()\n"
 BUGGY_IDS = FILES["ids.py"]
 FIXED_IDS = BUGGY_IDS.replace(SYNC_LINE, "").replace("        await self.reply", f"{SYNC_LINE}        await self.reply")
@@ -65,7 +67,7 @@ def write_with_sibling(folder, code):
 @pytest.mark.conformance
 def test_the_bug_is_found_shrunk_and_keeps_ci_red_until_it_is_fixed(repository, monkeypatch):
     monkeypatch.chdir(repository)
-    for line, exit_code in zip(re.findall(r"\n(?:    |\$ )chaosctl ([^#\n]*)", PAGE), (1, 0, 0), strict=True):
+    for line, exit_code in zip(re.findall(r"\n(?:    |\$ )chaosctl ([^#\n]*)", PAGE), (1, 0, 0, 0), strict=True):
         run_chaosctl(line, exit_code=exit_code)
     [shrunk] = Path("results/ids/shrink").glob("*.toml")
     run_chaosctl(f"run --simulate {shrunk}", exit_code=1)
@@ -94,6 +96,7 @@ def test_the_election_passes_until_a_leader_needs_no_majority(repository):
     checks = simulate(repository / "turns.toml").checks
     assert checks["elected-by-quorum"].result == checks["leader-is-followed"].result == "fail"
     assert checks["leader-is-followed"].why in " ".join(PAGE.split())
+    assert re.search(r"def leader_is_followed[^`]+", PAGE)[0] in FILES["turns.py"]
 
 
 @pytest.mark.thorough

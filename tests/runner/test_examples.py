@@ -13,7 +13,7 @@ from tests.runner.whole_program import Program
 EXAMPLES = Path(__file__).parents[2] / "examples"
 FOLDERS = ("echo", "broadcast", "g-counter", "unique-ids", "lin-kv", "kafka", "services")
 EXPERIMENT_FILES = sorted(path for folder in FOLDERS for path in (EXAMPLES / folder).glob("*.toml"))
-GUIDE = (EXAMPLES.parent / "docs" / "maelstrom-node.md").read_text("utf-8")
+GUIDE = (EXAMPLES.parent / "docs" / "reference" / "maelstrom.md").read_text("utf-8")
 
 DOCUMENTED_CHALLENGES = re.findall(r"^\| [^|]+ \| `-w (\S+) ([^`]*)`", GUIDE, re.MULTILINE)
 CHALLENGES = dict(sorted(DOCUMENTED_CHALLENGES, key=lambda challenge: "--nemesis" in challenge[1]))
