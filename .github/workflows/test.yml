@@ -60,7 +60,7 @@ jobs:
         with: { python-version: "3.12" }
       - run: python -m pip install --constraint requirements-dev.txt --editable ".[dev]"
       - run: chaosctl run --simulate raft/crash && chaosctl report --html
-      - run: python -m pytest --timeout 300 -m "not processes and not conformance" tests/analysis tests/node tests/patterns
+      - run: python -m pytest --timeout 300 -m "not processes and not conformance" tests/analysis tests/patterns
         env: { PYTHONUTF8: "1" }  # Some tests read files without naming the encoding.
   site:
     runs-on: ubuntu-latest
