@@ -40,7 +40,7 @@ votes: `POST /votes/*` inserts a row into `votes` and adds 1 to `totals`, both i
 7. Confirmation (`search/`). The search repeats one suspect of each cause on new servers. If it reproduces, it is
    a confirmed *finding*, and its fault is saved as a regression test.
 
-8. Report (`reports/`). The user reads this title, followed by the rows, the deciding statements and the usual fix:
+8. Report (`reports/`). The user reads this title, followed by the rows and the deciding statements:
 
        Acknowledged work is duplicated. POST /votes/*, with status 201: totals.votes rose by 2.
        Without a fault, it rises by 1.

@@ -53,8 +53,6 @@ class ExploreOptions:
     """The number of processes, or of an application's instances. Default: as many as this machine has room for."""
     dask: str | None = None
     """The scheduler of the cluster that runs them."""
-    resumes: bool = False
-    """For an application: whether to go on with its newest search."""
     seeds: int | None = None
     """The number of runs with random faults. It is also the default of `limit`, so that it fixes all the work."""
     first_seed: int | None = None
@@ -75,8 +73,8 @@ Explorer = Callable[[Plan, ExploreOptions, Path, Display], Sweep]
 
 def explore_plan(plan: Plan, options: ExploreOptions, results: Path, display: Display) -> Sweep:
     """Search a pattern or a service with the explorer of its subject. Raises BadInput if an option does not fit it."""
-    if options.only or options.resumes:
-        raise BadInput("--only and --resume need an application. Simulations resume automatically.")
+    if options.only:
+        raise BadInput("--only needs an application, whose requests it selects.")
     if options.dask and plan.subject.default_runtime != "simulation":
         raise BadInput(f"--dask needs a simulation, but {plan.experiment.name} runs on processes.")
     explorer: Explorer = load(plan.subject.explorer)

@@ -124,7 +124,7 @@ def test_a_node_on_processes_gets_faults_although_its_file_has_none():
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("arguments", [f"{SCRIPTED} --resume", f"{SCRIPTED} --all", f"{ECHO} --limit 1"])
+@pytest.mark.parametrize("arguments", [f"{SCRIPTED} --only pay", f"{SCRIPTED} --all", f"{ECHO} --limit 1"])
 def test_an_option_without_an_effect_is_refused(arguments):
     with pytest.raises(BadInput, match=shlex.split(arguments)[1]):
         explore(arguments)

@@ -7,7 +7,7 @@ import trio
 
 from chaosctl.applications.execution.changes.changes import ChangeWatcher
 from chaosctl.applications.execution.client import TrialClient
-from chaosctl.applications.execution.follow_up.more_references import MoreReferences, TrialCache
+from chaosctl.applications.execution.follow_up.more_references import MoreReferences
 from chaosctl.applications.execution.follow_up.recovery import RecoveryCheck
 from chaosctl.applications.execution.follow_up.scenario_check import ScenarioCheck
 from chaosctl.applications.execution.follow_up.silent_replicas import SilentReplicas
@@ -19,7 +19,7 @@ from chaosctl.applications.execution.trial import TrialRunner
 from chaosctl.applications.execution.warm_up.background import Background
 from chaosctl.applications.execution.warm_up.replicas import Replicas
 from chaosctl.applications.execution.warm_up.slow_timers import SlowTimers
-from chaosctl.applications.execution.warm_up.warm_up import WarmUpCache, WarmUpRun
+from chaosctl.applications.execution.warm_up.warm_up import WarmUpRun
 from chaosctl.applications.experiment.trials import TrialTable
 from chaosctl.applications.records.events import ResetTried, WarmedUp
 from chaosctl.applications.records.trials import Trial
@@ -50,35 +50,19 @@ class QueuedTrial(NamedTuple):
 class TrialQueue(Protocol):
     """Gives trials to one instance of an application."""
 
-    @property
-    def warm_up_cache(self) -> WarmUpCache:
-        """What another instance has learned by now."""
-
-    @property
-    def trial_cache(self) -> TrialCache:
-        """What all instances have learned after their trials."""
-
     def say(self, activity: str) -> None:
         """Show what the runner waits for."""
 
     def report_scenario_passed(self) -> None:
         """Note that the application has served the scenario once."""
 
-    def report_warmed_up(self, warm_up: WarmUp, cache: WarmUpCache) -> None:
+    def report_warmed_up(self, warm_up: WarmUp) -> None:
         """Take the results of the warm-up."""
 
     async def take(self) -> QueuedTrial | None:
         """Wait for the next trial. Return None at the end."""
 
-    def done(
-        self,
-        queued: QueuedTrial,
-        trial: Trial,
-        reference: ReferenceBehavior,
-        cache: TrialCache,
-        *,
-        is_unrecoverable: bool,
-    ) -> None:
+    def done(self, queued: QueuedTrial, trial: Trial, reference: ReferenceBehavior, *, is_unrecoverable: bool) -> None:
         """Take the record. If the application `is_unrecoverable`, the runner takes no further trial."""
 
 
@@ -120,7 +104,7 @@ class Trials:
         await warm_up.discover_steps()
         if queue:
             queue.report_scenario_passed()
-        cache = await warm_up.learn(queue.warm_up_cache if queue else WarmUpCache())
+        await warm_up.learn()
         replicas.learn()
         stacks.learn()
         self.application.journal.event(WarmedUp, warm_up=harness.reference.warm_up)
@@ -129,7 +113,7 @@ class Trials:
             for sentence in unmatched_names(key, patterns, [harness.reference]):
                 warn(sentence)
         if queue:
-            queue.report_warmed_up(harness.reference.warm_up, cache)
+            queue.report_warmed_up(harness.reference.warm_up)
 
         health = RecoveryCheck(harness, SilentReplicas(harness, replicas), self.recovery, self._say)
         return TrialRunner(
@@ -145,19 +129,11 @@ class Trials:
 
     async def _serve(self, queue: TrialQueue, runner: TrialRunner) -> None:
         """Run the trials of a search until it has no more. Then get stack traces for the confirmed suspects."""
-        references = runner.references
         repeater = TrialRepeater(runner)
         confirmed = []
         while not runner.health.is_unrecoverable and (queued := await queue.take()):
-            references.adopt(queue.trial_cache)
             trial = await repeater.run(queued.name, queued.fault, queued.futile_waits)
-            queue.done(
-                queued,
-                trial,
-                runner.harness.reference,
-                references.cache(),
-                is_unrecoverable=runner.health.is_unrecoverable,
-            )
+            queue.done(queued, trial, runner.harness.reference, is_unrecoverable=runner.health.is_unrecoverable)
             if queued.is_confirmation and repeater.looks_wrong(trial):
                 confirmed.append(trial)
         for trial in confirmed:

@@ -68,8 +68,7 @@ The files
         partial_work.py      what a failed attempt has left beside a successful one
     wording/                 how a report says it
         symptoms.py          the title and the details, with differences.py and holds.py
-        places.py            where to look: statements and commits, with stacks.py for stack traces
-        remedies.py          the usual fix
+        places.py            where to look: the statements, with stacks.py for stack traces
     verdict/                 what all trials add up to
         runs.py              which trials and checks of each run count
         causes.py            the likely cause of a symptom, and the key that accepts it

@@ -16,75 +16,62 @@ become of it. If the answer is "rolled back" and the held transaction then commi
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from chaosctl.applications.experiment.trials import ANOTHER_USER, ITSELF, HoldEnd, Race, RaceEnd, race_against
-from chaosctl.applications.records.warm_up import KnownRequest, UsualMessage, WarmUp, route_of
+from chaosctl.applications.experiment.trials import ANOTHER_USER, ITSELF
+from chaosctl.applications.plan.faults import hold_until
+from chaosctl.applications.plan.races import race_at
+from chaosctl.applications.plan.requests import RequestMessages
+from chaosctl.applications.records.exploration import PlannedTrial
+from chaosctl.applications.records.warm_up import KnownRequest, UsualMessage, WarmUp
 
 
-class LongHold(NamedTuple):
-    """The outline of a `HoldTrial`: which message of which request to hold, and until what event."""
+def long_holds(requests: Sequence[RequestMessages]) -> list[PlannedTrial]:
+    """Return one hold for each kind of call, in the request with the most commits that makes this call.
 
-    request: KnownRequest
-    message: UsualMessage
-    until: HoldEnd
-
-
-class LongRace(NamedTuple):
-    """The outline of a `RaceTrial` with `until`. `against` names its second request."""
-
-    request: KnownRequest
-    message: UsualMessage
-    until: RaceEnd
-    against: str
-
-
-class _HoldKind(NamedTuple):
-    """The plan has one hold of each kind."""
-
-    message: str
-    race: Race | None
-    route: str
-
-
-def long_holds(warm_up: WarmUp, requests: Sequence[KnownRequest]) -> list[LongHold | LongRace]:
-    """Return one hold for each kind of call, in the request with the most commits that makes this call."""
-    holds: dict[_HoldKind, LongHold | LongRace] = {}
-    # Requests that are refused or fail come last.
-    busiest_first = sorted(requests, key=lambda each: (each.status.startswith(("4", "5")), -len(_commits(each))))
-    for request in busiest_first:
-        links = {(each.message.source, each.message.dest) for each in holds.values()}
-        candidates: list[LongHold | LongRace] = [
-            *_under_lock(request, warm_up),
-            *_announced_transactions(request, warm_up),
-            *_calls(request, warm_up, links),
-            *_inserts(request, warm_up),
+    Some holds are races, which send a second request meanwhile.
+    """
+    holds: dict[tuple[object, ...], PlannedTrial] = {}
+    for request in sorted(requests, key=_busiest_first):
+        links = {each.fault.link for each in holds.values()}
+        candidates = [
+            *_under_lock(request),
+            *_announced_transactions(request),
+            *_calls(request, links),
+            *_inserts(request),
         ]
         for hold in candidates:
+            fault = hold.fault
+            assert fault.trigger, "a hold waits for a message"
             # Holds for a lock or a timer are planned once per route. Different statements on one table share a label,
             # and one route may guard its statement against coming late while another route does not.
-            route = route_of(request.name) if hold.until in ("lock-expiry", "timer") else ""
-            race = race_against(hold.against) if isinstance(hold, LongRace) else None
-            holds.setdefault(_HoldKind(str(hold.message), race, route), hold)
+            route = request.route if fault.held_until in ("lock-expiry", "timer") else ""
+            holds.setdefault((fault.link, fault.trigger.message, fault.trigger.nth, fault.race, route), hold)
     return list(holds.values())
 
 
-def _under_lock(request: KnownRequest, warm_up: WarmUp) -> Iterator[LongRace]:
+def _busiest_first(request: RequestMessages) -> tuple[bool, int]:
+    """Return a key that sorts by the number of commits, with the requests that are refused or fail last."""
+    return request.known.status.startswith(("4", "5")), -len(_commits(request.known))
+
+
+def _under_lock(request: RequestMessages) -> Iterator[PlannedTrial]:
     """Yield races that hold each write under a lock until that lock expires.
 
     The second request must want the same lock, so we send the same request again. But that may do no harm even without
     a lock. So we also try a neighbouring request that takes this lock. If there is no such neighbour and the request is
     idempotent, we try the request of another user.
     """
-    if not request.lock:
+    known, warm_up = request.known, request.warm_up
+    if not known.lock:
         return
-    rivals = [name for name in _neighbours(request, warm_up) if request.lock.name in warm_up.request(name).writes]
-    guarded = list(map(str, request.lock.guarded))
-    guarded_writes = [each for each in request.messages if str(each) in guarded]
+    rivals = [name for name in _neighbours(known, warm_up) if known.lock.name in warm_up.request(name).writes]
+    guarded = list(map(str, known.lock.guarded))
+    guarded_writes = [each for each in known.messages if str(each) in guarded]
     for write in guarded_writes:
-        yield LongRace(request, write, "lock-expiry", ITSELF)
+        yield race_at(request, write, ITSELF, "lock-expiry")
         if rivals:
-            yield LongRace(request, write, "lock-expiry", rivals[0])
-        elif request.is_idempotent:
-            yield LongRace(request, write, "lock-expiry", ANOTHER_USER)
+            yield race_at(request, write, rivals[0], "lock-expiry")
+        elif known.is_idempotent:
+            yield race_at(request, write, ANOTHER_USER, "lock-expiry")
 
 
 def _neighbours(request: KnownRequest, warm_up: WarmUp) -> list[str]:
@@ -100,22 +87,23 @@ class _Transaction(NamedTuple):
     commit: UsualMessage
 
 
-def _announced_transactions(request: KnownRequest, warm_up: WarmUp) -> Iterator[LongHold]:
+def _announced_transactions(request: RequestMessages) -> Iterator[PlannedTrial]:
     """Yield holds of the transactions of an API that a check-back may give up on.
 
     We hold the first write, where the transaction has no lock that could keep the check-back waiting. We also hold the
     commit, where it has made all its checks. Each may show a bug that the other hides.
     """
-    if any(each.is_prepare for each in _commits(request)):
+    known, warm_up = request.known, request.warm_up
+    if any(each.is_prepare for each in _commits(known)):
         return  # The branches of a two-phase commit only look like announcements.
     for program, service in warm_up.services.items():
         if service.role != "api":
             continue
-        transactions, calls = _transactions_and_calls(program, request, warm_up)
+        transactions, calls = _transactions_and_calls(program, known, warm_up)
         for writes, commit in transactions:
-            if _is_announced(commit, calls, request, warm_up):
-                yield LongHold(request, writes[0], "timer")
-                yield LongHold(request, commit, "timer")
+            if _is_announced(commit, calls, known, warm_up):
+                yield hold_until(request, writes[0], "timer")
+                yield hold_until(request, commit, "timer")
 
 
 def _transactions_and_calls(
@@ -147,7 +135,7 @@ def _is_announced(commit: UsualMessage, calls: list[UsualMessage], request: Know
     return is_told_outcome or may_check_back
 
 
-def _calls(request: KnownRequest, warm_up: WarmUp, tested_links: set[tuple[str, str]]) -> Iterator[LongHold]:
+def _calls(request: RequestMessages, tested_links: set[tuple[str, str]]) -> Iterator[PlannedTrial]:
     """Yield a hold of each call between programs.
 
     A caller that only passes a request on has little to compensate, so its call is held only if no other hold
@@ -156,7 +144,8 @@ def _calls(request: KnownRequest, warm_up: WarmUp, tested_links: set[tuple[str, 
     For example, a shop calls Try on the stock, Try on the wallet, and then Confirm on both. Each Try is held until the
     shop compensates. Each Confirm, like the call of a program that makes only one, is held until its timeout.
     """
-    commits = _commits(request)
+    known, warm_up = request.known, request.warm_up
+    commits = _commits(known)
     for call in commits:
         is_between_programs = warm_up.role_of(call.source) in ("api", "worker") and warm_up.role_of(call.dest) == "api"
         if not is_between_programs or call.nth > 1:
@@ -168,24 +157,25 @@ def _calls(request: KnownRequest, warm_up: WarmUp, tested_links: set[tuple[str, 
         only_passes_on = len(of_caller) == 1
         if not only_passes_on or (call.source, call.dest) not in tested_links:
             may_be_cancelled = is_first and len(remote) > 1
-            yield LongHold(request, call, "compensation" if may_be_cancelled else "timeout")
+            yield hold_until(request, call, "compensation" if may_be_cancelled else "timeout")
 
 
-def _inserts(request: KnownRequest, warm_up: WarmUp) -> Iterator[LongRace]:
+def _inserts(request: RequestMessages) -> Iterator[PlannedTrial]:
     """Yield a hold of the commit of each insert into a polled table, until a later row has been polled.
 
     That row comes from another user, because two users rarely wait for each other's locks.
     """
-    if not request.is_async:
+    known, warm_up = request.known, request.warm_up
+    if not known.is_async:
         return
     polled = set(warm_up.polled)
-    inserts = {each.exchange for each in request.messages if "INSERT " in each.label and polled & set(each.writes)}
-    for commit in _commits(request):
+    inserts = {each.exchange for each in known.messages if "INSERT " in each.label and polled & set(each.writes)}
+    for commit in _commits(known):
         program = warm_up.services.get(commit.source)
         # A single worker is taken to do one job at a time, so it would write no later row while it is held.
         can_be_overtaken = program and (program.role == "api" or program.replicas > 1)
         if commit.exchange in inserts and commit.nth == 1 and can_be_overtaken:
-            yield LongRace(request, commit, "poll", ANOTHER_USER)
+            yield race_at(request, commit, ANOTHER_USER, "poll")
 
 
 def _commits(request: KnownRequest) -> list[UsualMessage]:

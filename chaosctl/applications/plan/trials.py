@@ -29,8 +29,9 @@ of trials. With the requests "buy" and "pay", and only three kinds, the order wo
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from itertools import islice
-from typing import NamedTuple
+from operator import itemgetter
 
+from chaosctl.applications.experiment.trials import TrialTable
 from chaosctl.applications.plan.failovers import failover_trials
 from chaosctl.applications.plan.faults import (
     crash,
@@ -38,10 +39,9 @@ from chaosctl.applications.plan.faults import (
     faults_beside,
     half_open,
     hang,
-    hold_until,
 )
-from chaosctl.applications.plan.holds import LongRace, long_holds
-from chaosctl.applications.plan.races import race_at, races_with, races_with_itself
+from chaosctl.applications.plan.holds import long_holds
+from chaosctl.applications.plan.races import races_with, races_with_itself
 from chaosctl.applications.plan.requests import MessagePlaces, RequestMessages, in_turns
 from chaosctl.applications.records.exploration import PlannedTrial
 from chaosctl.applications.records.warm_up import KnownRequest, WarmUp
@@ -56,7 +56,7 @@ def default_plan(warm_up: WarmUp, selected: Sequence[KnownRequest]) -> list[Plan
         return []
     by_request, unlikely_races = _trials_by_request(requests)
     failovers = list(failover_trials(warm_up, requests))
-    holds = _long_hold_trials(warm_up, requests)
+    holds = long_holds(requests)
     plan = failovers + holds + in_turns(by_request)
     link_faults = list(_once_per_link(warm_up, requests))
     service_faults = list(_once_per_service(warm_up, requests, plan))
@@ -106,18 +106,6 @@ def _trials_by_request(requests: list[RequestMessages]) -> tuple[list[list[Plann
                 trials += races
         by_request.append(trials)
     return by_request, unlikely_races
-
-
-def _long_hold_trials(warm_up: WarmUp, requests: list[RequestMessages]) -> list[PlannedTrial]:
-    """Return a trial for each long hold. Some are races, which send a second request during the hold."""
-    trials = []
-    for hold in long_holds(warm_up, [request.known for request in requests]):
-        request = RequestMessages(warm_up, hold.request)
-        if isinstance(hold, LongRace):
-            trials.append(race_at(request, hold.message, hold.against, hold.until))
-        else:
-            trials.append(hold_until(request, hold.message, hold.until))
-    return trials
 
 
 def _once_per_link(warm_up: WarmUp, requests: list[RequestMessages]) -> Iterator[PlannedTrial]:
@@ -179,32 +167,19 @@ def _once_per_service(
             yield crash(async_first[0], name, None, is_outage=True)
 
 
-class _Kind(NamedTuple):
-    fault: str
-    """The kind of the fault that is injected, which a race shares with a hold."""
-    is_reset: bool
-    is_race: bool
-    has_other_request: bool
-    """Whether it is a race with a neighbour, as opposed to a race of a request with itself."""
-
-    def place_in_turn(self) -> int:
-        if self.is_reset:
-            return 0
-        if self.has_other_request:
-            return 1
-        if self.is_race:
-            return 2
-        return 3
-
-
 def _kinds_in_turns(trials: list[PlannedTrial]) -> list[PlannedTrial]:
     """Return the trials without duplicates, with their kinds taking turns. Resets and then races begin each turn."""
     by_name = {trial.name: trial for trial in trials}
-    by_kind: defaultdict[_Kind, list[PlannedTrial]] = defaultdict(list)
+    by_kind: defaultdict[tuple[int, str], list[PlannedTrial]] = defaultdict(list)
     for trial in by_name.values():
-        fault = trial.fault
-        by_kind[_Kind(fault.injected().kind, fault.is_reset, fault.race is not None, fault.race == "together")].append(
-            trial
-        )
-    kinds = sorted(by_kind, key=_Kind.place_in_turn)
+        by_kind[_place_in_turn(trial.fault), trial.fault.injected().kind].append(trial)
+    kinds = sorted(by_kind, key=itemgetter(0))
     return in_turns(by_kind[kind] for kind in kinds)
+
+
+def _place_in_turn(fault: TrialTable) -> int:
+    if fault.is_reset:
+        return 0
+    if fault.race:
+        return 1 if fault.race == "together" else 2
+    return 3

@@ -65,8 +65,6 @@ class Search(msgspec.Struct, kw_only=True):
     why_not_repeated: str = ""
     """Why suspects were not repeated on new servers, if any were left."""
     is_interrupted: bool = False
-    resume_command: str = ""
-    """Empty if no trial and no suspect is left."""
     shared_file: str = ""
     """A file that several instances may have written."""
     notes: list[str] = []
@@ -132,10 +130,7 @@ class Finding(msgspec.Struct, kw_only=True):
     rows: list[tuple[str, str, str]] = []
     """A heading, and then each value that differs: its name, what the trial left, and what a reference run leaves."""
     statements: list[Statement] = []
-    commits: str = ""
-    """A sentence on which of the request's usual commits have lasted."""
     stacks: list[LoggedTrace] = []
-    remedy: str = ""
     file: str = ""
     """The regression test, if its trial has gone wrong again on new servers."""
     run: list[str] = []
@@ -176,8 +171,6 @@ class ApplicationExploration(msgspec.Struct, kw_only=True):
     """The number of trials that happened."""
     not_tried: dict[str, list[str]] = {}
     """The other trials of the plan, by a reason such as "did not run, because --time was reached"."""
-    resume_command: str = ""
-    """The command that continues a search that was cut short."""
     endings: dict[str, int] = {}
     """How many trials whose changes were compared are "done", "undone", "neither" or, if any, "unclear"."""
     findings: list[Finding]

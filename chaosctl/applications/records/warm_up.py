@@ -13,7 +13,6 @@ import re
 from collections.abc import Iterator
 from typing import Literal, NamedTuple
 
-from chaosctl.applications.experiment.trials import TrialTable
 from chaosctl.applications.records.changes import Change
 from chaosctl.applications.records.record import Record
 from chaosctl.support.answer_labels import asked_label
@@ -76,12 +75,6 @@ class UsualMessage(Record, kw_only=True):
     @property
     def callee(self) -> str:
         return self.source if self.is_answer else self.dest
-
-    def triggers(self, fault: TrialTable) -> bool:
-        """Return whether a fault waits for this message."""
-        when = fault.trigger
-        own = (self.source, self.dest, self.label, self.nth)
-        return when is not None and own == (when.source, when.dest, when.message, when.nth)
 
     def __str__(self) -> str:
         if self.dest == CLIENTS:
@@ -235,7 +228,7 @@ class WarmUp(Record, kw_only=True):
     process_names: list[ProcessName] = []
     """Where rows name a process, if the reference runs do not prove that by themselves.
 
-    The runner adds these after the warm-up, for example when another instance has found one.
+    The runner adds these after the warm-up, when it has restarted the programs twice.
     """
     effects: dict[str, KnownEffect] = {}
     tables: list[str] = []
@@ -246,8 +239,6 @@ class WarmUp(Record, kw_only=True):
     """The columns that got a value other than NULL, 0 or "" during the warm-up, if only between two commits."""
     too_large: list[str] = []
     """The tables that are too large for chaosctl to read."""
-    work_pause_s: float = 0.0
-    """How long the application must be silent until its work in the background counts as finished."""
     gaps: list[str] = []
     """Sentences for the report on what should be tested and cannot be. Each prevents a pass."""
     notes: list[str] = []

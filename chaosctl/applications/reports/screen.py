@@ -43,14 +43,13 @@ def exploration_screen(exploration: ApplicationExploration, folder: Path) -> Scr
     subject = ["your application", counted(exploration.tried, "trial")]
     headline = Headline(result, label, printable(exploration.experiment), subject)
     report = folder.parent if is_latest(folder) else folder
-    resume = [NextCommand("Resume", printable(exploration.resume_command, 4000))] if exploration.resume_command else []
     if not exploration.findings:
         return Screen(
             headline=headline,
             answer=printable(exploration.why),
             gate=list(_gate(exploration)),
             table=_requests_table(exploration),
-            commands=[*resume, report_command(report, "--all")],
+            commands=[report_command(report, "--all")],
         )
     worst = exploration.findings[0]
     repeat = [NextCommand("Repeat", printable(rerun_command(worst.file)))] if worst.file else []
@@ -59,8 +58,8 @@ def exploration_screen(exploration: ApplicationExploration, folder: Path) -> Scr
         answer=printable(exploration.why),
         gate=list(_gate(exploration)),
         steps=_steps(worst),
-        notes=[NoteLine(label, printable(text)) for label, text in _notes(worst) if text],
-        commands=[*(repeat or resume), report_command(report)],
+        notes=[NoteLine(label, printable(text)) for label, text in _notes(worst)],
+        commands=[*repeat, report_command(report)],
     )
 
 
@@ -110,13 +109,12 @@ def _steps(finding: Finding) -> list[StepLine]:
 
 
 def _notes(finding: Finding) -> Iterator[tuple[str, str]]:
-    """Yield how to answer a question, or else where the bug is and how it is usually fixed."""
+    """Yield how to answer a question, or else where the bug is."""
     if finding.ignore:
         yield "If yes", f"set in [expect]: {answer_line('matters', finding.matters)}"
         yield "If no", f"set in [expect]: {answer_line('ignore', finding.ignore)}"
     elif finding.question:
         yield "If yes", "copy the lines for [expect.accept] from the whole report"
-    yield "Fix", finding.remedy
     if finding.stacks and finding.stacks[0].frames:
         yield "Code", place_of(finding.stacks[0].frames[0])
 

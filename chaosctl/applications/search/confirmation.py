@@ -98,8 +98,8 @@ class Confirmer:
                 worker.dismiss()
 
     def _next_trial(self) -> PlannedTrial | None:
-        """Return the next trial to repeat, or None if there is none, or if the search should end at once."""
-        if not self._schedule.has_plan or self._schedule.stop_rule.is_verdict_due():
+        """Return the next trial to repeat, or None if there is none."""
+        if not self._schedule.has_plan:
             return None
         names = self.waiting_suspects()
         if not (names or self._schedule.decide_to_go_on()):

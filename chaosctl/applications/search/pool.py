@@ -13,27 +13,20 @@ import queue
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import suppress
-from functools import reduce
 from pathlib import Path
 
 from msgspec.structs import replace
 
-from chaosctl.applications.execution.follow_up.more_references import TrialCache
 from chaosctl.applications.oracle.verdict.causes import Suspect
-from chaosctl.applications.records.encoding import encode
 from chaosctl.applications.records.exploration import PlannedTrial
 from chaosctl.applications.search.bookkeeping import Bookkeeper
 from chaosctl.applications.search.capacity import Capacity
 from chaosctl.applications.search.local_instance import LocalInstance
 from chaosctl.applications.search.protocol import (
-    MAX_CACHE_BYTES,
     InstanceEnded,
     InstanceStarted,
     Job,
-    ReadyForTrials,
     Report,
-    UseTrialCache,
-    UseWarmUpCache,
 )
 from chaosctl.applications.search.worker import Duty, TrialResult, Worker
 from chaosctl.runner.result import Failed
@@ -67,7 +60,7 @@ class WorkerPool:
         else:
             self._capacity = Capacity()
             self.max_workers = self._capacity.max_instances
-        self.workers = bookkeeper.earlier_workers()
+        self.workers: list[Worker] = []
         """All workers, the oldest first, including those that have ended."""
         self.bad_input: Failed | None = None
         """A mistake of the user that only a trial has shown, such as the address of a real server."""
@@ -152,31 +145,6 @@ class WorkerPool:
             for each in present:
                 each.ran_concurrently = True
 
-    def share_warm_up_cache(self, first: ReadyForTrials) -> None:
-        """Send the cache of a finished warm-up to the instances that are starting.
-
-        An instance that repeats suspects gets none, because a wrong cache would confirm the finding that it has caused.
-        """
-        if not first.cache:
-            return
-        for worker in self.active(Duty.PLAN):
-            if not (worker.scenario_passed or worker.has_warm_up_cache):
-                worker.has_warm_up_cache = True
-                worker.instance.send(UseWarmUpCache(first.cache))
-
-    def share_trial_cache(self) -> None:
-        """Merge what the instances have learned after their trials, and send it to every idle worker.
-
-        Unlike the cache of a warm-up, it also goes to the worker that repeats suspects, because nothing in it can
-        confirm a false finding.
-        """
-        caches = (worker.results[-1].done.cache for worker in self.workers if worker.results)
-        cache = reduce(TrialCache.plus, caches, TrialCache())
-        for worker in self.active():
-            if worker.is_idle and worker.trial_cache != cache and len(encode(cache)) <= MAX_CACHE_BYTES:
-                worker.trial_cache = cache
-                worker.instance.send(UseTrialCache(cache))
-
     # Watching.
 
     def receive_reports(self) -> Iterator[tuple[Worker, Report | InstanceEnded]]:
@@ -190,7 +158,7 @@ class WorkerPool:
         results = Path(self._job.results)  # Reports name this folder as the user did, so it is not resolved.
         worker.folder = results / Path(started.folder).resolve().relative_to(results.resolve())
         if not self._bookkeeper.saved.folder:
-            self._bookkeeper.saved.claim(worker.folder)
+            self._bookkeeper.saved.folder = worker.folder
 
     # Ending.
 

@@ -5,10 +5,8 @@ The search sends *orders* to the instance's stdin, and gets *reports* from its s
     search                  instance
     Job               ->
                       <-    InstanceStarted
-    UseWarmUpCache    ->                        if another instance has warmed up already
                       <-    ScenarioPassed
                       <-    ReadyForTrials
-    UseTrialCache     ->                        before a trial, if the cache has changed
     RunTrial          ->                        for each trial
                       <-    TrialDone
     Finish            ->
@@ -23,20 +21,12 @@ from pathlib import Path
 
 import msgspec
 
-from chaosctl.applications.execution.follow_up.more_references import TrialCache
-from chaosctl.applications.execution.warm_up.warm_up import WarmUpCache
 from chaosctl.applications.experiment.trials import TrialTable
 from chaosctl.applications.oracle.verdict.causes import Suspect
 from chaosctl.applications.records.warm_up import WarmUp
 from chaosctl.applications.search.sharing import Shares
 from chaosctl.experiment.toml.parsing import read_file
 from chaosctl.runner.result import Failed
-
-MAX_CACHE_BYTES = 32_000
-"""The size of the largest cache that is passed on to other instances.
-
-An order must fit into the buffer of a pipe, or sending it to a frozen instance would block the search.
-"""
 
 MAX_EXTRA_EXITS = 2
 """How many more exits of its programs an instance may have than the first instance had.
@@ -78,18 +68,6 @@ class RunTrial(msgspec.Struct, frozen=True, tag=True):
     """What earlier trials have waited for in vain. This trial does not wait the full time for it again."""
 
 
-class UseWarmUpCache(msgspec.Struct, frozen=True, tag=True):
-    """Order: shorten the warm-up with the results of another instance's warm-up, unless it is too late for that."""
-
-    cache: WarmUpCache
-
-
-class UseTrialCache(msgspec.Struct, frozen=True, tag=True):
-    """Order, between two trials: take over what other instances have learned after their trials."""
-
-    cache: TrialCache
-
-
 class Finish(msgspec.Struct, frozen=True, tag=True):
     """Order: end the run normally, with its checks."""
 
@@ -127,7 +105,6 @@ class ReadyForTrials(msgspec.Struct, frozen=True, tag=True):
 
     exit_count: int
     warm_up: WarmUp
-    cache: WarmUpCache | None = None
 
     def is_like(self, first: "ReadyForTrials") -> bool:
         has_same_requests = self.warm_up.outline == first.warm_up.outline
@@ -148,7 +125,6 @@ class TrialDone(msgspec.Struct, frozen=True, kw_only=True, tag=True):
     """Whether the application has not recovered, so that this instance takes no more trials."""
     futile_waits: set[str] = set()
     """Those of the order `RunTrial`, and what this trial has waited for in vain."""
-    cache: TrialCache = TrialCache()
 
     @property
     def suspect(self) -> Suspect | None:
@@ -156,7 +132,7 @@ class TrialDone(msgspec.Struct, frozen=True, kw_only=True, tag=True):
         return self.suspects[0] if self.suspects else None
 
 
-Order = UseWarmUpCache | UseTrialCache | RunTrial | Finish
+Order = RunTrial | Finish
 Report = InstanceStarted | CurrentActivity | Warned | ScenarioPassed | ReadyForTrials | Shares | TrialDone | Failed
 
 

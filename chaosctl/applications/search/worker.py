@@ -9,7 +9,6 @@ from enum import Enum, auto
 from pathlib import Path
 from typing import NamedTuple
 
-from chaosctl.applications.execution.follow_up.more_references import TrialCache
 from chaosctl.applications.records.exploration import PlannedTrial
 from chaosctl.applications.search.local_instance import LocalInstance
 from chaosctl.applications.search.protocol import Finish, ReadyForTrials, RunTrial, ScenarioPassed, TrialDone
@@ -45,7 +44,6 @@ class Worker:
 
     duty: Duty
     instance: LocalInstance = field(init=False)
-    """A worker of an earlier command, which `--resume` has read back, has none."""
     folder: Path | None = None
     activity: str = "starting"
     since_s: float = field(default_factory=time.monotonic)
@@ -53,9 +51,6 @@ class Worker:
 
     scenario_passed: ScenarioPassed | None = None
     warmed_up: ReadyForTrials | None = None
-    has_warm_up_cache: bool = False
-    trial_cache: TrialCache = field(default_factory=TrialCache)
-    """The last one that it was sent."""
     is_admitted: bool = False
 
     trial: PlannedTrial | None = None

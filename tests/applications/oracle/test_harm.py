@@ -92,34 +92,24 @@ def appended(old, count):
 PURCHASE = saga([BOOKED, wallet(-30)])
 ORPHAN = Outage(what="", did_restart_help=True, is_proven=True, changes=[STARTED])
 HEADLINES = {
-    "a list grew twice": (
-        app([appended(["a"], 1)]).fault([appended(["a"], 2)]),
-        f"{DOUBLED}.*rose by 2",
-        "idempotency",
-    ),
-    "a new list": (app([appended(None, 1)]).fault([appended(None, 2)]), f"{DOUBLED}.*length is 2", "idempotency"),
-    "two refunds": (
-        PURCHASE.fault([FAILED, wallet(30)], ERROR),
-        "More was rolled back.*balance ends 30 above",
-        "only once",
-    ),
-    "no refund": (PURCHASE.fault([FAILED, wallet(-30)], ERROR), f"{NOT_ATOMIC}.*balance ends 30 below", "retry its"),
+    "a list grew twice": (app([appended(["a"], 1)]).fault([appended(["a"], 2)]), f"{DOUBLED}.*rose by 2"),
+    "a new list": (app([appended(None, 1)]).fault([appended(None, 2)]), f"{DOUBLED}.*length is 2"),
+    "two refunds": (PURCHASE.fault([FAILED, wallet(30)], ERROR), "More was rolled back.*balance ends 30 above"),
+    "no refund": (PURCHASE.fault([FAILED, wallet(-30)], ERROR), f"{NOT_ATOMIC}.*balance ends 30 below"),
     "paid for nothing": (
         saga([BOOKED, wallet(-30), at(3, ORDER)]).fault([FAILED, wallet(-30)]),
         "ends 30 below.*orders gained no row",
-        "compensation",
     ),
-    "an orphaned task": (PURCHASE.fault([BOOKED, wallet(-30)], outage=ORPHAN), 'trips.status stays "started"', "^$"),
-    "a fallback value": (TILL.fault([PAYMENT, stock(-4)]), WRONG, "^$"),
+    "an orphaned task": (PURCHASE.fault([BOOKED, wallet(-30)], outage=ORPHAN), 'trips.status stays "started"'),
+    "a fallback value": (TILL.fault([PAYMENT, stock(-4)]), WRONG),
 }
 
 
-@pytest.mark.parametrize(("run", "title", "remedy"), HEADLINES.values(), ids=HEADLINES)
-def test_the_headline_says_what_the_rows_show_and_a_remedy_fits_it(run, title, remedy):
+@pytest.mark.parametrize(("run", "title"), HEADLINES.values(), ids=HEADLINES)
+def test_the_headline_says_what_the_rows_show(run, title):
     (finding,) = explore(run, again=run).findings
     assert finding.verdict == "fail"
     assert re.search(title, finding.title)
-    assert re.search(remedy, finding.remedy)
 
 
 def test_work_that_may_be_late_is_not_called_lost():

@@ -43,11 +43,10 @@ def test_a_stale_holder_may_fail_but_must_not_write(run, verdict):
     assert run.verdict() == verdict
 
 
-def test_an_expired_lock_is_a_finding_of_its_own_with_the_stall_and_the_remedy():
+def test_an_expired_lock_is_a_finding_of_its_own_with_the_stall():
     trial, (symptom,), *_ = BANK.race(deposits(1, 2), **EXPIRED).judgement()
     assert str(suspect_of(trial, symptom, BANK.warm_up).key) == "POST /pay, expired lock: accounts.count"
     assert "stall of 3 s" in symptom.title
-    assert "fencing token or a conditional write" in suspect_of(trial, symptom, BANK.warm_up).remedy
 
 
 @pytest.mark.parametrize("has_moved", [False, True])

@@ -1,4 +1,4 @@
-"""A finding says where to look: statements, commits, frames and a remedy."""
+"""A finding says where to look: at statements and frames."""
 
 from dataclasses import replace
 from types import SimpleNamespace
@@ -7,14 +7,12 @@ import pytest
 
 from chaosctl.applications.records.flow import trial_flow
 from chaosctl.applications.records.trials import Answer, StackFrame, Stacks, StackTrace, Trial
-from chaosctl.applications.reports.ci import annotations
 from chaosctl.reports.sequence.request import diagram_of_request
 from tests.analysis.metrics.run_builder import RunBuilder
 from tests.applications.oracle.judging import explore
 from tests.applications.oracle.recordings import (
     AT_COMMIT,
     CONFLICT,
-    CRASH,
     ERROR,
     OK,
     PAY,
@@ -63,23 +61,21 @@ class Traffic:
 
 
 @pytest.mark.parametrize(
-    ("reset", "answer", "note", "sentence"),
+    ("reset", "answer", "note"),
     [
-        ("call", "", "fault here, did not arrive", "In this trial, commit 1 of 3 became durable."),
-        ("answer", "answer to", "fault at its response, durable", "In this trial, commits 1 to 2 of 3 became durable."),
-        ("", "error answer to", "failed", "In this trial, commit 1 of 3 became durable."),
-        ("", "", "may be durable", ""),
+        ("call", "", "fault here, did not arrive"),
+        ("answer", "answer to", "fault at its response, durable"),
+        ("", "error answer to", "failed"),
+        ("", "", "may be durable"),
     ],
 )
-def test_a_commit_has_lasted_only_if_the_server_said_so(reset, answer, note, sentence):
+def test_a_commit_has_lasted_only_if_the_server_said_so(reset, answer, note):
     (finding,) = explore(Traffic().call("INSERT orders").call("INSERT payments", reset, answer).trial(ERROR)).findings
     assert [(each.text, each.note) for each in finding.statements] == [
-        ("INSERT orders (?)", "commit 1 of 3, durable"),
-        ("INSERT payments (?)", f"commit 2 of 3, {note}"),
+        ("INSERT orders (?)", "durable"),
+        ("INSERT payments (?)", note),
         ("INSERT feed", "never sent"),
     ]
-    assert finding.commits == sentence
-    assert "one transaction" in finding.remedy
 
 
 def test_no_number_of_writes_hides_the_deciding_commit():
@@ -116,12 +112,9 @@ def test_a_server_keeps_its_name_if_a_race_holds_its_answer():
     assert (steps[-1].senders, steps[-1].receivers) == (("second",), ("db",))
 
 
-def test_other_trials_of_a_finding_add_their_lines_without_the_callers_that_are_known():
-    run = SHOP
-    for line, rows in [(1, ROWS[:1]), (2, ROWS[:1]), (3, ROWS)]:
-        frames = StackFrame("/app.py", line), StackFrame("/app.py", 9)
-        run = run.fault(rows, ERROR, stacks=Stacks(first_attempt=[StackTrace("api", "Error", frames)]))
-    (finding,) = explore(run).findings
+def test_a_trace_of_the_retry_adds_its_lines_without_the_callers_that_are_known():
+    first, retry = (StackTrace("api", "Error", (StackFrame("/app.py", n), StackFrame("/app.py", 9))) for n in (1, 2))
+    (finding,) = explore(SHOP.fault(ROWS[:1], ERROR, stacks=Stacks(first_attempt=[first], retries=[retry]))).findings
     assert [[frame.line for frame in trace.frames] for trace in finding.stacks] == [[1, 9], [2]]
 
 
@@ -135,32 +128,3 @@ def race_with_reset(frame, service="api", **changes):
 def test_a_race_takes_its_frames_only_from_a_reset_at_the_same_message(other):
     (finding,) = race_with_reset(StackFrame("/app.py", 2), **other).findings
     assert [(trace.error, trace.frames[0].line) for trace in finding.stacks] == ([] if other else [("", 2)])
-    assert "row lock" in finding.remedy
-
-
-@pytest.mark.parametrize(
-    ("file", "code", "place"),
-    [
-        ("{}/app.py", "", "app.py,line=2"),
-        ("/container/app.py", "pay()", "app.py,line=2"),
-        ("/container/app.py", "refund()", "shop.toml,line=1"),
-        ("/container/app.py", "", "shop.toml,line=1"),
-        ("/etc/passwd", "", "shop.toml,line=1"),
-        ("/\0", "", "shop.toml,line=1"),
-    ],
-)
-def test_the_annotation_is_at_the_logged_line_only_if_the_repository_has_it(file, code, place, tmp_path):
-    (tmp_path / "app.py").write_text("def handle():\n    pay()\n")
-    (note,) = annotations(race_with_reset(StackFrame(file.format(tmp_path), 2, code=code)), "shop.toml", tmp_path)
-    assert f" file={place}," in note
-
-
-def test_the_remedy_for_a_half_done_two_phase_commit_is_its_log():
-    bank = app(ROWS, request={"messages": [message(label="XA PREPARE", commits=True, is_prepare=True), *USUAL]})
-    assert "Log the decision" in explore(bank.fault(ROWS[:1], ERROR)).findings[0].remedy
-
-
-def test_a_commit_of_the_restarted_program_is_not_counted_to_the_request():
-    traffic = Traffic().call("INSERT orders").call("INSERT payments", "call", "").call("INSERT feed")
-    (finding,) = explore(traffic.trial(ERROR, fault=CRASH)).findings
-    assert finding.commits.startswith("In this trial, commit 1 of 3 became durable.")

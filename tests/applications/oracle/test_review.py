@@ -110,13 +110,12 @@ def test_every_kind_of_trial_asks_and_each_answer_decides(trial, rows, name):
     assert verdicts_after(run, question) == ["fail", "pass"]
 
 
-def test_a_table_that_matters_fails_with_its_harm_and_remedy_but_only_after_a_repetition():
+def test_a_table_that_matters_fails_with_its_harm_but_only_after_a_repetition():
     payment = at(2, new("payments", amount=5))
     run = saga([payment, audit()]).declaring().fault([payment, audit()] * 2)
     (finding,) = explore(run, again=run, expect={"matters": ["payments"]}).findings
     assert finding.title.startswith("Acknowledged work is duplicated. POST /pay, with status 200: payments gained 2")
     assert (finding.verdict, answers(finding)) == ("fail", [])
-    assert "idempotency key" in finding.remedy
     assert explore(run, expect={"matters": ["payments"]}).verdict == "unknown"
 
 

@@ -59,7 +59,7 @@ def test_a_race_has_a_lifeline_per_request_and_folds_the_reads_that_do_not_matte
 def test_page_of_an_exploration_has_its_own_verdict_and_a_diagram_per_finding(store):
     recording = paid_twice()
     run = store(add_trial(recording, recording.messages), {"verdict": "pass"})
-    texts = dict.fromkeys(("title", "kind", "cause", "file", "commits", "remedy"), HOSTILE_TEXT)
+    texts = dict.fromkeys(("title", "kind", "cause", "file"), HOSTILE_TEXT)
     lists = {name: [HOSTILE_TEXT] * 2 for name in ("requests", "faults", "details", "subjects")}
     lists["statements"] = [Statement(*[HOSTILE_TEXT] * 4, rank=0)]
     frame = StackFrame(HOSTILE_TEXT, 1, HOSTILE_TEXT, HOSTILE_TEXT)

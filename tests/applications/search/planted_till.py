@@ -7,7 +7,6 @@ key, which is the bug. These environment variables make it worse:
     JOURNAL       It reads this file and appends to it for each request.
     SPOOL         It does so for each call that has failed.
     LOG           It appends to this file for each request, and never reads it.
-    POLL          It asks the bank for this path again and again.
     CARRIER       Its calls for /ship go to the stub at this address.
     SIGN          It puts its process ID into each call.
     PAGER         It calls the stub at this address after each call that has failed.
@@ -18,9 +17,6 @@ key, which is the bug. These environment variables make it worse:
 import os
 import socket
 import sys
-import threading
-import time
-from contextlib import suppress
 from http.client import HTTPConnection, HTTPException
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from urllib.request import urlopen
@@ -57,15 +53,6 @@ def call_bank(path):
     return 503
 
 
-def poll():
-    while True:
-        time.sleep(0.05)
-        with suppress(OSError, HTTPException):
-            connection = HTTPConnection(os.environ["BANK"], timeout=3)
-            connection.request("GET", os.environ["POLL"])
-            connection.getresponse()
-
-
 class Handler(BaseHTTPRequestHandler):
     def do_GET(self, status=200):
         self.send_response(status)
@@ -81,8 +68,6 @@ class Handler(BaseHTTPRequestHandler):
         return self.do_GET(500 if os.path.exists(os.environ.get("WRECK", "")) else call_bank(self.path))
 
 
-if IS_API and "POLL" in os.environ:
-    threading.Thread(target=poll, daemon=True).start()
 if IS_API and "FIXED_PORT" in os.environ:
     listener = socket.create_server(("127.0.0.1", int(os.environ["FIXED_PORT"])))
 ThreadingHTTPServer(("127.0.0.1", int(sys.argv[2])), Handler).serve_forever()

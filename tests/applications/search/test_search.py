@@ -15,9 +15,8 @@ from chaosctl.applications.oracle.wording.symptoms import Symptom
 from chaosctl.applications.plan import selection
 from chaosctl.applications.records.exploration import PlannedTrial, Search
 from chaosctl.applications.records.trials import Trial
-from chaosctl.applications.records.warm_up import KnownRequest, UsualMessage, WarmUp
+from chaosctl.applications.records.warm_up import WarmUp
 from chaosctl.applications.search import bookkeeping, pool, search, stop_rule
-from chaosctl.applications.search.plan_inputs import changes_between
 from chaosctl.applications.search.protocol import (
     Finish,
     InstanceEnded,
@@ -96,12 +95,6 @@ class FakeDisk:
     def __init__(self):
         self.record, self.folder = Search(experiment="fake"), None
 
-    def claim(self, folder):
-        self.folder = folder
-
-    def note_warm_up(self, _warm_up):
-        pass
-
     def save(self, record):
         pass
 
@@ -118,7 +111,6 @@ class FakeMachine:
         self.wreck_rate, self.sharing_trial = chance.choice([0, 0.1, 1]), chance.choice(["", "", "t2", "t19"])
         self.why_not_twice = chance.choice(["", "all would share a file"])
         self.instances, self.turns, self.log = [], 0, []
-        self.interruption, self.interrupted_turn = threading.Event(), chance.randrange(60)
 
     def start(self, _job, listener):
         self.instances.append(FakeInstance(self, listener))
@@ -130,8 +122,6 @@ class FakeMachine:
     def show(self, _text):
         self.turns += 1
         assert self.turns < MAX_TURNS, "the search does not end"
-        if self.turns == self.interrupted_turn:
-            self.interruption.set()
         running = [each for each in self.instances if not each.has_ended]
         for instance in running:
             instance.ran_concurrently |= len(running) > 1
@@ -146,13 +136,13 @@ def _fake_plan(monkeypatch):
     monkeypatch.setattr(pool, "TURN_S", 0)
 
 
-def run_search(machine, disk, interruption=None, **options):
+def run_search(machine, disk, **options):
     experiment = SimpleNamespace(name="fake", expect=SimpleNamespace(accept={}))
     job = Job(file="", digest="", name="fake", results="runs")
     searcher = search.Searcher(job, experiment, ExploreOptions(**options), machine, disk)
     try:
         with patch.object(pool, "LocalInstance", machine.start):
-            searcher.run(interruption or threading.Event())
+            searcher.run(threading.Event())
     except RunError:
         assert machine.failure_rate
     assert all(each.has_ended for each in machine.instances)
@@ -194,22 +184,6 @@ def test_each_name_to_review_is_repeated_once_and_after_the_plan(workers, monkey
         run_search(machine, disk, workers=workers)
         assert dict(counted(machine, disk, repeats=True)).keys() == {"t1", "t9", "t11"}, seed
         assert [each for each in machine.log if each in ("trial", "repetition")][-3:] == ["repetition"] * 3, seed
-
-
-@pytest.mark.thorough
-@pytest.mark.parametrize("workers", [1, 3])
-def test_a_resumed_search_runs_only_the_trials_and_repetitions_that_are_left(workers):
-    for seed in range(15):
-        machine, disk = FakeMachine(seed), FakeDisk()
-        machine.failure_rate, machine.sharing_trial = 0, ""
-        run_search(machine, disk, machine.interruption, workers=workers)
-        before = len(counted(machine, disk))
-        run_search(machine, disk, workers=workers, limit=2)
-        assert len(counted(machine, disk)) == min(before + 2, len(PLAN)), seed
-        run_search(machine, disk, workers=workers)
-        ran = [name for each in machine.instances for name in each.trials]
-        assert sorted(ran) == sorted([*(trial.name for trial in PLAN), *BUGS]), seed
-        assert not disk.record.is_interrupted
 
 
 @pytest.mark.thorough
@@ -257,25 +231,3 @@ def test_a_trial_that_never_ends_does_not_outlast_the_time(monkeypatch):
     machine.failure_rate = 0
     run_search(machine, disk, workers=1, seconds=0)
     assert disk.record.why_stopped == "--time was reached"
-
-
-def test_a_long_search_ends_with_its_first_confirmed_bug_and_can_be_resumed(monkeypatch):
-    monkeypatch.setattr(stop_rule, "MAX_TOTAL_MINUTES_WITH_BUG", 0)
-    machine, disk = FakeMachine(0), FakeDisk()
-    machine.failure_rate, machine.wreck_rate, machine.sharing_trial = 0, 0, ""
-    run_search(machine, disk, workers=2)
-    assert [name for name, _ in counted(machine, disk, repeats=True)] == ["t2"]
-    assert "a bug was confirmed" in disk.record.why_stopped
-    run_search(machine, disk, workers=2)
-    assert len(counted(machine, disk)) == len(PLAN)
-
-
-def test_other_commits_are_a_changed_plan_but_the_noise_of_a_warm_up_is_not():
-    def warm_up(*labels, pause_s=0.0, is_async=False):
-        commits = [UsualMessage(source="api", dest="db", label=label, commits=True) for label in labels]
-        return WarmUp(requests=[KnownRequest(name="pay", messages=commits, is_async=is_async)], work_pause_s=pause_s)
-
-    old = warm_up("INSERT orders", "INSERT feed")
-    assert not list(changes_between(old, warm_up("INSERT feed", "SET cache", "INSERT orders", pause_s=1)))
-    assert not list(changes_between(old, warm_up("INSERT orders", is_async=True)))
-    assert list(changes_between(old, warm_up("INSERT orders"))) == ["pay no longer has api -> db: INSERT feed"]

@@ -15,7 +15,7 @@ what a request may write into one column:
     the name of a process   w17        w23                w42                w58
 
 Only the name changes again without any fault, and so counts as a value that varies.
-All requests share those restarts, and the other instances of a search get the result in a `TrialCache`.
+All requests share those restarts.
 """
 
 from collections.abc import Iterable, Iterator, Sequence

@@ -11,10 +11,8 @@ What looks wrong in a trial may have one of four harmless reasons, which we test
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-import msgspec
 from msgspec.structs import replace
 
-from chaosctl.applications.execution.client import MessageKind
 from chaosctl.applications.execution.follow_up.later_runs import LaterRuns
 from chaosctl.applications.execution.follow_up.new_leaders import NewLeaders
 from chaosctl.applications.execution.follow_up.recovery import RecoveryCheck
@@ -26,36 +24,7 @@ from chaosctl.applications.experiment.trials import CrashTrial
 from chaosctl.applications.oracle.next_step import NothingWrong, SampleAgain, next_step
 from chaosctl.applications.records.events import RestartObserved, WarmedUp
 from chaosctl.applications.records.trials import ReferenceRun, Trial
-from chaosctl.applications.records.warm_up import ProcessName
 from chaosctl.faults.schedule import Schedule
-
-
-class TrialCache(msgspec.Struct, frozen=True):
-    """What an instance has learned after its trials, and shares with the other instances of a search.
-
-    These facts cost restarts or a long watch, and they hold everywhere because they follow from the application's code.
-    Unlike a `WarmUpCache`, they also go to the instance that repeats suspects. Each field says why it cannot make that
-    instance confirm a false finding.
-    """
-
-    process_names: frozenset[ProcessName] = frozenset()
-    """Where requests write a word that every restart changes, such as a process ID.
-
-    These names only excuse a difference, so they cannot confirm a finding.
-    """
-    no_ticks: frozenset[MessageKind] = frozenset()
-    """The commits that did not come again while the idle application was watched, so no timer seems to send them.
-
-    A watch on another instance would have no better chance to see a timer. If the watch has missed a timer, that timer
-    could confirm a finding only by firing during the repeated trial too.
-
-    We do not share the opposite result, that a timer does send a commit. The watch follows a fault, which may have left
-    a job that fails again and again. That job would look like a timer, and excuse the same harm on all instances.
-    Sharing would also save little, because a watch ends as soon as the commit comes.
-    """
-
-    def plus(self, other: "TrialCache") -> "TrialCache":
-        return TrialCache(self.process_names | other.process_names, self.no_ticks | other.no_ticks)
 
 
 @dataclass
@@ -71,14 +40,6 @@ class MoreReferences:
     def __post_init__(self) -> None:
         self.new_leaders = NewLeaders(self.harness, self.replicas, self.health)
         self._later_runs = LaterRuns(self.harness, self.health, self.new_leaders)
-
-    def cache(self) -> TrialCache:
-        return TrialCache(frozenset(self.harness.reference.process_names()), frozenset(self.timers.no_ticks))
-
-    def adopt(self, cache: TrialCache) -> None:
-        """Take what other instances have learned."""
-        self.timers.no_ticks |= cache.no_ticks
-        self.harness.record_process_names(cache.process_names)
 
     async def add_after(
         self, trial: Trial, steps: Sequence[ScenarioStep], advice: SampleAgain | NothingWrong

@@ -62,33 +62,12 @@ class IdleWatch(NamedTuple):
         return {each.table for each in self.changes if (each.store, each.verb) == ("table", "gone")} - filled
 
 
-class _SettledWatch(NamedTuple):
-    """A watch from after the work of earlier requests, and whether we had to wait for such work."""
-
-    watch: IdleWatch
-    had_late_work: bool
-
-
-class KnownBackground(NamedTuple):
-    """What one instance of the application has learned about the background, for other instances to `adopt`."""
-
-    kinds: set[MessageKind]
-    changes: list[Change]
-    stamped: list[str]
-    """The tables in which the idle application sets nothing but a time."""
-    polled: list[str]
-    """The tables and keys that the idle application reads or writes."""
-    work_pause_ns: int
-
-
 class Background:
     """Learns the background: the messages that the client ignores, and the changes that comparisons ignore."""
 
     def __init__(self, harness: Harness) -> None:
         self.polls_by_node: defaultdict[str, set[MessageKind]] = defaultdict(set)
         """The calls that each node has repeated during the first watch."""
-        self._was_idle_at_once = False
-        """Whether `watch_first` has met no *late work*, which goes on after its request has been answered."""
         self._harness = harness
         self._client = harness.client
         self._clock = harness.client.clock
@@ -132,8 +111,7 @@ class Background:
     async def watch_first(self) -> None:
         """Learn the polls and the fast timers, and how long work may pause. Raises RunError."""
         harness, client = self._harness, self._client
-        watch, had_late_work = await self._watch_after_work()
-        self._was_idle_at_once = not had_late_work
+        watch = await self._watch_after_work()
         if harness.watcher.error:
             raise RunError(harness.watcher.error)
         self.ignore(watch)
@@ -141,49 +119,10 @@ class Background:
         for (node, kind), count in calls.items():
             if count > 1:
                 self.polls_by_node[node].add(kind)
-        self._learn_pause(with_margin(self._poll_pause_ns(watch.messages)))
+        pause_ns = max(self._poll_pause_ns(watch.messages), self._longest_silence_in_work_ns())
+        harness.work_pause_ns = max(harness.work_pause_ns, with_margin(pause_ns))
 
-    def for_other_instances(self) -> KnownBackground | None:
-        """Return what other instances may adopt, or None if each instance must watch for itself.
-
-        An instance needs its own watch to see which of its replicas leads. It also needs the watch if the application
-        was not idle at once, because the watch then waits for the late work.
-        """
-        has_replicas = any(len(nodes) > 1 for nodes in self._client.system.replicas().values())
-        if has_replicas or not self._was_idle_at_once:
-            return None
-        warm_up = self._warm_up
-        pause_ns = self._harness.work_pause_ns
-        return KnownBackground(
-            self._client.background_kinds, warm_up.idle_changes, warm_up.idle_stamped, warm_up.polled, pause_ns
-        )
-
-    async def adopt(self, idle: KnownBackground) -> bool:
-        """Take over what another instance has learned, and return whether that was possible.
-
-        We first watch this instance for one round of polls. If anything unknown happens, nothing is taken over.
-        """
-        await self._clock.sleep(MIN_WORK_PAUSE_NS)
-        watch = await self.watch(idle.work_pause_ns)
-        has_new_kind = not idle.kinds.issuperset(map(self._client.kind_of, watch.messages))
-        has_new_table = not {each.table for each in watch.changes} <= {each.table for each in idle.changes}
-        if self._harness.watcher.error or watch.has_work or has_new_kind or has_new_table:
-            return False
-        self._client.background_kinds |= idle.kinds
-        self._warm_up.idle_changes += idle.changes
-        self._warm_up.idle_stamped = idle.stamped
-        self._warm_up.polled = idle.polled
-        self.ignore(watch)
-        self._learn_pause(idle.work_pause_ns)
-        return True
-
-    def _learn_pause(self, least_ns: int) -> None:
-        """Raise the work pause to `least_ns`, and above the longest silence that we have seen during work."""
-        seen_ns = with_margin(self._longest_silence_in_work_ns())
-        self._harness.work_pause_ns = max(self._harness.work_pause_ns, least_ns, seen_ns)
-        self._warm_up.work_pause_s = self._harness.work_pause_ns / NS_PER_S
-
-    async def _watch_after_work(self) -> _SettledWatch:
+    async def _watch_after_work(self) -> IdleWatch:
         """Watch until the application has settled, at most `MAX_IDLE_WATCHES` times, and return the last watch.
 
         Work that will end must not be learned as background. Late work, such as a mail after an order, is soon over, so
@@ -194,16 +133,14 @@ class Background:
         await self._clock.sleep(MIN_WORK_PAUSE_NS)
 
         watches: list[IdleWatch] = []
-        was_draining = False
         for _ in range(MAX_IDLE_WATCHES):
             watch = await self.watch(length_ns)
             if tables := _drained_again(watch, earlier=watches):
-                was_draining = True
                 watch = await self._watch_after_draining(tables, length_ns)
             watches.append(watch)
             if _has_settled(watches):
                 break
-        return _SettledWatch(watches[-1], had_late_work=was_draining or _show_late_work(watches))
+        return watches[-1]
 
     def _first_watch_length_ns(self) -> int:
         services = self._client.system.services.values()
@@ -271,8 +208,3 @@ def _has_settled(watches: list[IdleWatch]) -> bool:
         return True
     # What repeats counts as background even with `has_work`, because a timer may rewrite a request's row for ever.
     return len(watches) > 1 and last.changed_tables == watches[-2].changed_tables
-
-
-def _show_late_work(watches: list[IdleWatch]) -> bool:
-    """Return whether an earlier request was still at work. The background alone would change the same tables."""
-    return any(each.has_work or each.changed_tables != watches[0].changed_tables for each in watches)

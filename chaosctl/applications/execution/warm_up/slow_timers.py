@@ -37,16 +37,12 @@ class SlowTimers:
     """Tests the possible ticks of one instance. `say` shows what it waits for.
 
     A possible tick is tested at most twice. The watches of the warm-up are short, and may miss a slow timer. So a tick
-    in `tested_in_warm_up` still gets one long watch if it could explain a trial that went wrong.
+    that they have tested still gets one long watch if it could explain a trial that went wrong.
     """
 
     def __init__(self, harness: Harness, background: Background, say: Callable[[str], None]) -> None:
-        self.tested_in_warm_up: set[MessageKind] = set()
-        """The possible ticks that have had the short watches of a warm-up, here or on another instance."""
-        self.no_ticks: set[MessageKind] = set()
-        """The possible ticks that did not come during the long watch after a trial, here or on another instance."""
         self._tested_after_trials: set[MessageKind] = set()
-        """The possible ticks that have had the long watch on this instance, whether they came or not."""
+        """The possible ticks that have had the long watch, whether they came or not."""
         self._background = background
         self._say = say
         self._client = harness.client
@@ -62,8 +58,7 @@ class SlowTimers:
         for run in chain.from_iterable(runs_by_step):
             messages += run.messages
         tables_by_tick = self._possible_ticks(messages)
-        untested = tables_by_tick.keys() - kinds_of_requests - self.tested_in_warm_up
-        self.tested_in_warm_up |= untested
+        untested = tables_by_tick.keys() - kinds_of_requests
         if not untested:
             return False
 
@@ -116,7 +111,7 @@ class SlowTimers:
         for kind, written in self._possible_ticks(self._client.messages_since(0)).items():
             if written_by_requests.isdisjoint(written) and any(is_among(table, written) for table in wrong_tables):
                 ticks.add(kind)
-        return ticks - (self._tested_after_trials | self.no_ticks)
+        return ticks - self._tested_after_trials
 
     async def test_ticks(self, ticks: set[MessageKind]) -> None:
         """Learn the ticks that come again without a request. The programs must not have met a fault."""
@@ -128,7 +123,6 @@ class SlowTimers:
         kinds_of_requests = {MessageKind(each.source, each.dest, each.label) for each in self._warm_up.all_messages()}
         watch = await self._background.watch_until(ticks, timeout_ns)
         self._ignore_ticks(watch, ticks, kinds_of_requests)
-        self.no_ticks |= ticks.difference(map(self._client.kind_of, watch.messages))
 
     # At both times.
 

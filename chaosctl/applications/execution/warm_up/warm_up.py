@@ -6,22 +6,18 @@
    Trials wait for the writes that all runs have (`work.py`), unless a timer sends them (`slow_timers.py`).
 4. Find the locks that expire (`locks.py`), the requests that can race (`neighbours.py`), and the stores whose changes
    no trial could see (`unread_stores.py`). Record it all for the plan and the oracle (`describe.py`).
-
-Further instances of a search get the `WarmUpCache` of the first, so that they wait and probe less.
 """
 
 from collections import Counter, defaultdict
 from collections.abc import Callable
 from contextlib import closing
 
-import msgspec
-
-from chaosctl.applications.execution.client import MIN_WAIT_LIMIT_NS, MessageKind
+from chaosctl.applications.execution.client import MIN_WAIT_LIMIT_NS
 from chaosctl.applications.execution.harness import REFERENCE_RUN_COUNT, Harness, ObservedRun
 from chaosctl.applications.execution.scenario.playback import Diverged, Scenario, ScenarioStep
 from chaosctl.applications.execution.scenario.serial_order import SerialOrder
 from chaosctl.applications.execution.scenario.transcripts import Transcript
-from chaosctl.applications.execution.warm_up.background import Background, KnownBackground
+from chaosctl.applications.execution.warm_up.background import Background
 from chaosctl.applications.execution.warm_up.describe import describe_application, describe_request
 from chaosctl.applications.execution.warm_up.locks import find_lock
 from chaosctl.applications.execution.warm_up.neighbours import find_neighbours
@@ -29,18 +25,7 @@ from chaosctl.applications.execution.warm_up.slow_timers import SlowTimers
 from chaosctl.applications.execution.warm_up.unread_stores import UnreadStores
 from chaosctl.applications.execution.warm_up.usual_messages import usual_messages
 from chaosctl.applications.execution.warm_up.work import WorkLearner
-from chaosctl.applications.records.warm_up import KnownLock
 from chaosctl.services.requests.scenario import ScenarioRequest
-
-
-class WarmUpCache(msgspec.Struct):
-    """The results of a warm-up that follow from the application's code, and not from the data of one instance."""
-
-    idle: KnownBackground | None = None
-    tested_ticks: set[MessageKind] = set()
-    """The commits that were tested for whether a timer sends them. The commits that a timer does send are in `idle`."""
-    locks: dict[str, KnownLock | None] = {}
-    """The lock of each request by the request's name, or None if it takes no lock that expires."""
 
 
 class WarmUpRun:
@@ -56,7 +41,6 @@ class WarmUpRun:
         self._say = say
         self._warm_up = harness.reference.warm_up
         self._runs: defaultdict[ScenarioStep, list[ObservedRun]] = defaultdict(list)
-        self._locks: dict[str, KnownLock | None] = {}
         self._transcripts: list[Transcript] = []
         self._row_counts_at_start: Counter[str] = Counter()
 
@@ -95,15 +79,11 @@ class WarmUpRun:
             if not steps:
                 raise playback.iteration.silence_error()
 
-    async def learn(self, known: WarmUpCache) -> WarmUpCache:
-        """Do the rest of the warm-up, except what is `known`. Raises RunError if a scenario is not usable."""
+    async def learn(self) -> None:
+        """Do the rest of the warm-up. Raises RunError if a scenario is not usable."""
         harness, warm_up = self._harness, self._warm_up
         self._say("watching the idle application")
-        self._locks |= known.locks
-        if known.idle and await self._background.adopt(known.idle):
-            self._timers.tested_in_warm_up |= known.tested_ticks
-        else:
-            await self._background.watch_first()
+        await self._background.watch_first()
         work = WorkLearner(harness, self._client.kinds_of(self._client.messages_since(0)))
         before, after = self._row_counts_at_start, await harness.watcher.count_rows()
         resized_tables = [table for table in before | after if before[table] != after[table]]
@@ -123,7 +103,6 @@ class WarmUpRun:
             await find_neighbours(scenario, self._transcripts, harness)
         describe_application(harness)
         await unread_stores.record(self._runs)
-        return WarmUpCache(self._background.for_other_instances(), self._timers.tested_in_warm_up, self._locks)
 
     async def _record_steps(self, resized_tables: list[str]) -> None:
         """Name each step, and record its reference runs, its description and its lock."""
@@ -203,9 +182,7 @@ class WarmUpRun:
         request = self._warm_up.request(step.name)
         messages = usual_messages([each.messages for each in self._runs[step]], self._client)
         try:
-            if step.name not in self._locks:
-                self._locks[step.name] = await find_lock(self._harness, step, request, messages)
-            request.lock = self._locks[step.name]
+            request.lock = await find_lock(self._harness, step, request, messages)
         except Diverged as error:
             self._warm_up.notes.append(f"Whether {step.name} takes a lock that expires: {error}.")
 

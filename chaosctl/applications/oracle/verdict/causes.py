@@ -21,7 +21,6 @@ from msgspec.structs import replace
 from chaosctl.applications.experiment.trials import TrialTable
 from chaosctl.applications.oracle.judge import Judgement
 from chaosctl.applications.oracle.rules.anomalies import SymptomKind
-from chaosctl.applications.oracle.wording.remedies import remedy_for
 from chaosctl.applications.oracle.wording.symptoms import Symptom
 from chaosctl.applications.records.trials import Trial
 from chaosctl.applications.records.warm_up import WarmUp, route_of
@@ -92,7 +91,6 @@ class Suspect(msgspec.Struct, frozen=True, kw_only=True):
     symptom: Symptom
     cause: Cause
     key: AcceptKey
-    remedy: str = ""
     is_cut_short: bool = False
     """Whether the trial waited only briefly, because an earlier trial had waited for the same thing in vain."""
     run: int = 0
@@ -117,7 +115,7 @@ def open_suspects(judgement: Judgement, warm_up: WarmUp, accept: Collection[str]
 
 
 def suspect_of(trial: Trial, symptom: Symptom, warm_up: WarmUp) -> Suspect:
-    """Return a trial that went wrong, with the cause, the key and the remedy for one of its symptoms."""
+    """Return a trial that went wrong, with the cause and the key for one of its symptoms."""
     if _is_lost_by_server(trial, symptom, warm_up):
         server = warm_up.services[trial.fault.failed_service]
         if server.why_it_forgets:
@@ -129,7 +127,6 @@ def suspect_of(trial: Trial, symptom: Symptom, warm_up: WarmUp) -> Suspect:
         symptom=symptom,
         cause=_narrowed(_cause_of(trial, symptom, warm_up), trial, symptom, warm_up),
         key=_key_of(trial, symptom, warm_up),
-        remedy=remedy_for(symptom, trial, warm_up),
         is_cut_short=trial.is_cut_short,
     )
 

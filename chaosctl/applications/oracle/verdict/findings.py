@@ -176,7 +176,6 @@ def _finding(cause: Cause, group: list[Suspect], repetitions: _Repetitions, sear
         details=[*symptom.details, *symptom.advice, *_doubts(first, group, repetitions, search)],
         subjects=symptom.subjects,
         rows=_rows(first, group),
-        remedy=first.remedy,
         file=search.tests.get(first.name, ""),
         run=search.runs[first.run].path,
         trial=first.position,

@@ -75,7 +75,7 @@ class PlanProgress:
         raced_or_listed = {frozenset(trial.requests) for trial in races if not trial.not_injected_reason}
         for trial in races:
             pair = frozenset(trial.requests)
-            # A search that has stopped early may still race the pair when it is resumed.
+            # A search that has stopped early may have another race of the pair among the trials that it left.
             if pair not in raced_or_listed and not self._search.why_stopped:
                 raced_or_listed.add(pair)
                 first, second = trial.requests

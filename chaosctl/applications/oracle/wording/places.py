@@ -1,21 +1,18 @@
-"""Where should the user look for the bug? At a few statements, at the commits that lasted, and at the stack traces.
+"""Where should the user look for the bug? At a few statements, and at the stack traces.
 
 A trial may have hundreds of messages, each of which is a `Hop`. A finding shows only a few, each with a note:
 
     api -> db    INSERT orders
-    api -> db    COMMIT             commit 1 of 2, fault at its response, durable
+    api -> db    COMMIT             fault at its response, durable
     api -> db    INSERT receipts    never sent
 """
 
-import math
-from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from enum import IntEnum
 from fnmatch import fnmatchcase
 
 from msgspec.structs import replace
 
-from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.facts.request_flow import CLIENT, Hop
 from chaosctl.applications.experiment.trials import FailoverTrial, HoldTrial, RaceTrial
 from chaosctl.applications.oracle.wording.stacks import stacks_of
@@ -27,8 +24,7 @@ from chaosctl.applications.records.warm_up import UsualMessage
 from chaosctl.applications.reference.table_names import is_among
 from chaosctl.faults.network.labelled import has_label
 from chaosctl.recording.events import events_of
-from chaosctl.recording.recording import Recording, cached_per_recording
-from chaosctl.support.text import plural
+from chaosctl.recording.recording import Recording
 
 MAX_STATEMENTS = 8
 MAX_UNSENT = 3
@@ -44,7 +40,7 @@ class _Relevance(IntEnum):
 
 
 def with_places(finding: Finding, recording: Recording, recordings: Sequence[Recording]) -> Finding:
-    """Return the finding with its statements, commits and stack traces filled in.
+    """Return the finding with its statements and stack traces filled in.
 
     `recording` is the run that has the finding's trial, and `recordings` are all runs of the search.
     """
@@ -52,25 +48,31 @@ def with_places(finding: Finding, recording: Recording, recordings: Sequence[Rec
     hops = [step for step in trial_flow(recording, finding.trial, finding.subjects).steps if isinstance(step, Hop)]
     calls = [hop for hop in hops if not hop.is_answer and hop.sender != CLIENT]
     is_log_complete = len(hops) == len(set(trial.observation.messages))  # The log of a killed run may end early.
-    # With nothing `expected`, we number no commit and call nothing "never sent", which an incomplete log cannot prove.
+    # With nothing `expected`, we call nothing "never sent", which an incomplete log cannot prove.
     expected = _expected_messages(trial, recording) if calls and is_log_complete else []
     if expected and trial.fault.is_crash:
         calls = _without_startup(calls, expected)
 
-    commits = _Commits(calls, expected, trial)
     ranks = _calls_to_show(calls, trial)
-    sent = [_statement(calls[position], commits, ranks[position]) for position in sorted(ranks)]
-    unsent = list(_unsent(calls, expected, finding.subjects, recording))
+    sent = [_statement(calls[position], trial, ranks[position]) for position in sorted(ranks)]
+    unsent = list(_unsent(calls, expected, finding.subjects))
     return replace(
         finding,
         statements=sent + unsent[:MAX_UNSENT],
-        commits=commits.sentence(has_retry=len(trial.answers) > 1),
-        stacks=stacks_of(trial, trial_names=finding.faults, recordings=recordings),
+        stacks=stacks_of(trial, recordings),
     )
 
 
-def _statement(hop: Hop, commits: "_Commits", rank: int) -> Statement:
-    return Statement(hop.sender, hop.receiver, hop.sql or hop.label, commits.note(hop), rank)
+def _statement(hop: Hop, trial: Trial, rank: int) -> Statement:
+    """Return a call with a note on what became of it, such as "fault at its response, durable"."""
+    notes = []
+    if _is_in_retry(hop):
+        notes.append("retry")
+    if hop.is_hit:
+        notes.append(_fault_text(hop, trial))
+    if fate := _fate_text(hop):
+        notes.append(fate)
+    return Statement(hop.sender, hop.receiver, hop.sql or hop.label, ", ".join(notes), rank)
 
 
 def _expected_messages(trial: Trial, recording: Recording) -> list[UsualMessage]:
@@ -167,89 +169,17 @@ def _table_of(hop: Hop) -> str:
     return words[1] if len(words) > 1 else ""
 
 
-def _unsent(
-    calls: list[Hop], expected: list[UsualMessage], subjects: list[str], recording: Recording
-) -> Iterator[Statement]:
+def _unsent(calls: list[Hop], expected: list[UsualMessage], subjects: list[str]) -> Iterator[Statement]:
     """Yield the expected writes to the wrong tables and stubs that no attempt has sent."""
     for message in expected:
         if message.is_answer or message.nth != 1:  # A statement in a loop is listed once.
             continue
         writes_wrong_table = any(is_among(subject, [*message.writes, message.dest]) for subject in subjects)
         if writes_wrong_table and not any(_matches(hop, message) for hop in calls):
-            # Different statements may share a label such as "UPDATE orders". We quote SQL only if there is just one.
-            statements = list(_sql_by_label(recording).get(message.label, ()))
-            text = statements[0] if len(statements) == 1 else message.label
-            yield Statement(message.source, message.dest, text, "never sent", rank=1)
+            yield Statement(message.source, message.dest, message.label, "never sent", rank=1)
 
 
-@cached_per_recording
-def _sql_by_label(recording: Recording) -> dict[str, set[str]]:
-    texts = defaultdict(set)
-    for row in recording.messages():
-        if row.sql:
-            texts[row.type].add(row.sql)
-    return texts
-
-
-# Commits, and the note beside each statement.
-
-
-class _Commits:
-    """Tells what became of the SQL commits of a trial's first attempt.
-
-    Each commit gets the number that it has without a fault, so that a report can say "commit 2 of 3".
-    """
-
-    def __init__(self, calls: list[Hop], expected: list[UsualMessage], trial: Trial) -> None:
-        self._trial = trial
-        self._expected = [each for each in expected if each.commits and each.is_sql and not each.is_answer]
-        self._sent = [hop for hop in calls if hop.commits and hop.sql and not _is_in_retry(hop)]
-        self._numbers = self._match_commits(calls)
-
-    def _match_commits(self, calls: list[Hop]) -> dict[int, int]:
-        """Return the number of each sent commit that matches an expected one, by the ID of its message."""
-        fault = self._trial.fault
-        hit_id = next((hop.id for hop in calls if hop.is_hit), math.inf)
-        unmatched = dict(enumerate(self._expected, 1))
-        numbers = {}
-        for hop in self._sent:
-            is_of_new_process = fault.is_crash and hop.sender == fault.failed_service and hop.id > hit_id
-            if is_of_new_process:  # A restarted program may send the same statement for another reason.
-                continue
-            number = next((number for number, each in unmatched.items() if _matches(hop, each)), None)
-            if number is None:
-                continue
-            numbers[hop.id] = number
-            # Only a commit that has lasted uses its number up, because the program may try any other commit again.
-            if _has_lasted(hop):
-                del unmatched[number]
-        return numbers
-
-    def note(self, hop: Hop) -> str:
-        """Return what became of a message, such as "commit 1 of 3, fault at its response, durable"."""
-        parts = []
-        if _is_in_retry(hop):
-            parts.append("retry")
-        if hop.id in self._numbers:
-            parts.append(f"commit {self._numbers[hop.id]} of {len(self._expected)}")
-        if hop.is_hit:
-            parts.append(_fault_text(hop, self._trial))
-        if fate := _fate_text(hop):
-            parts.append(fate)
-        return ", ".join(parts)
-
-    def sentence(self, *, has_retry: bool) -> str:
-        """Return which commits lasted, or "" if there is nothing to count or the fate of a commit is not known."""
-        if not self._expected or any(hop.fate == "unknown" for hop in self._sent):
-            return ""
-        lasted = [hop for hop in self._sent if _has_lasted(hop)]
-        numbers = sorted(self._numbers[hop.id] for hop in lasted if hop.id in self._numbers)
-        when = "Before the retry" if has_retry else "In this trial"
-        which = f"{plural(len(numbers), 'commit')} {_ranges(numbers)}" if numbers else "no commit"
-        sentence = f"{when}, {which} of {len(self._expected)} became durable."
-        if unexpected_count := len(lasted) - len(numbers):
-            sentence += f" The database also acknowledged {count_text(unexpected_count, 'further commit')}."
-        return sentence
+# The note beside each statement.
 
 
 def _fault_text(hop: Hop, trial: Trial) -> str:
@@ -273,14 +203,6 @@ def _fate_text(hop: Hop) -> str:
     return texts.get(hop.fate, "")
 
 
-def _ranges(numbers: list[int]) -> str:
-    """Return rising numbers as in "1 to 4 and 6"."""
-    starts = [number for number in numbers if number - 1 not in numbers]
-    ends = [number for number in numbers if number + 1 not in numbers]
-    ranges = [f"{start} to {end}" if end > start else str(start) for start, end in zip(starts, ends, strict=True)]
-    return " and ".join(ranges)
-
-
 # Questions about one call.
 
 
@@ -296,8 +218,3 @@ def _is_hit_itself(hop: Hop) -> bool:
 def _is_in_retry(hop: Hop) -> bool:
     """Return whether the client had already sent its request again."""
     return hop.attempt > 0
-
-
-def _has_lasted(commit: Hop) -> bool:
-    """Return whether the database has carried a commit out, even if it found no row or its answer was lost."""
-    return commit.fate in ("confirmed", "empty")

@@ -1,6 +1,6 @@
 """Which stack traces lead to the line of code behind a finding?
 
-chaosctl never guesses a line of code. Each stack trace was logged by the program, either in a trial of the finding or
+chaosctl never guesses a line of code. Each stack trace was logged by the program, either in the trial of the finding or
 after a reset at the very same message.
 """
 
@@ -17,8 +17,8 @@ from chaosctl.recording.recording import Recording
 MAX_TRACES = 3
 
 
-def stacks_of(trial: Trial, trial_names: list[str], recordings: Sequence[Recording]) -> list[LoggedTrace]:
-    """Return the distinct stack traces of a finding, given the trial that it shows and the names of all its trials.
+def stacks_of(trial: Trial, recordings: Sequence[Recording]) -> list[LoggedTrace]:
+    """Return the distinct stack traces of a finding, given the trial that it shows.
 
     Each trace leaves out the outer frames that an earlier trace has already shown.
     """
@@ -31,7 +31,7 @@ def stacks_of(trial: Trial, trial_names: list[str], recordings: Sequence[Recordi
 
     logged: list[LoggedTrace] = []
     known: set[StackFrame] = set()
-    for trace, occasion in _traces(trial, trial_names, injected):
+    for trace, occasion in _traces(trial, injected):
         new_positions = [position for position, frame in enumerate(trace.frames) if frame not in known]
         if new_positions:
             # The innermost frame comes first.
@@ -41,7 +41,7 @@ def stacks_of(trial: Trial, trial_names: list[str], recordings: Sequence[Recordi
     return logged[:MAX_TRACES]
 
 
-def _traces(trial: Trial, trial_names: list[str], others: list[Trial]) -> Iterator[tuple[StackTrace, str]]:
+def _traces(trial: Trial, others: list[Trial]) -> Iterator[tuple[StackTrace, str]]:
     """Yield each trace with words for when it was logged, the trace nearest to the fault first.
 
     If chaosctl has provoked a trace only to find the line of a message, those words and the trace's error are empty.
@@ -56,10 +56,6 @@ def _traces(trial: Trial, trial_names: list[str], others: list[Trial]) -> Iterat
         yield trace, "in this trial"
     for trace in trial.stacks.retries:
         yield trace, "during the retry"
-    for other in others:
-        is_reset_of_finding = other.name in trial_names and other.fault.is_reset
-        if is_reset_of_finding and (trace := _trace_at_fault(other)):
-            yield trace, "in another trial of this finding"
 
 
 def _trace_at_fault(trial: Trial) -> StackTrace | None:
