@@ -30,7 +30,7 @@ NOT_RUN = {
     "make test": "is what runs this test",
     "chaosctl run --simulate split-brain-played.toml": "needs a player; tests/play/test_page.py is one",
     **dict.fromkeys(
-        [f"make bug NAME={name}" for name in ("redis-py", "zodb")],
+        [f"make bug NAME={name}" for name in ("duckdb", "redis-py", "zodb")],
         "installs from registries; `make release-check` runs all findings",
     ),
     "chaosctl run etcd/partition": "tests/services/servers/test_described.py runs it with more faults",
