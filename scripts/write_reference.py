@@ -64,7 +64,7 @@ SOURCES = sorted((ROOT / "scripts" / "reference").glob("*.md.in"))
 DIRECTIVE = re.compile(r"^@(?P<name>\w+) ?(?P<argument>.*)(?P<lines>(?:\n.+)*)", re.MULTILINE)
 EXAMPLE = re.compile(r"```toml\n(?:# (\S+\.toml)\n)?(.*?)```", re.DOTALL)
 KEY_HEADINGS = ("key", "type", "default", "meaning")
-SHORT_ROW = 90
+SHORT_ROW = 110
 """Up to this many characters, a repeated row is hardly longer than a link to it."""
 PROGRAM_BESIDE_SERVER = """\
 [system.services.api]
