@@ -164,7 +164,6 @@ def _expand(directive: re.Match[str]) -> Iterable[str]:
         "keys": lambda: [_table(KEY_HEADINGS, map(_key_row, keys(directive)))],
         "fault": lambda: [inspect.getdoc(load_fault(argument)) or ""],
         "trial": lambda: [inspect.getdoc(TRIALS[argument]) or ""],
-        "python": lambda: [f"```python\n{(ROOT / argument).read_text('utf-8')}```"],
         "commands": _commands,
         "patterns": _patterns,
         "workloads": _workloads,

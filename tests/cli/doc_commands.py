@@ -38,7 +38,6 @@ NOT_RUN = {
     "chaosctl explore examples/snapshot/log-last.toml": "tests/services/test_crash_points.py explores it",
     "chaosctl explore --time 10m majority.toml": "repeats the run before it; see tests/services/test_explore_stages.py",
     "make bench ONLY=etcd": "runs real etcd for seven minutes",
-    "pip install '.[cluster]'": INSTALLS,
     'pip install "chaosctl[fuse] @ git+https://github.com/OWNER/chaosctl"': INSTALLS,
     "pip install mfusepy": INSTALLS,
     "pytest --chaos chaos/": "takes long; test_pytest_plugin.py runs the plugin on small files",
