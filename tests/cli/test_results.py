@@ -263,7 +263,9 @@ def test_a_crash_shows_half_transfers_without_two_phases_and_a_normal_day_with_a
 
     *lowest, outbox_lowest = rows[f"{before}, lowest"]
     *highest, _ = rows[f"{before}, highest"]
-    assert max(lowest) < min(highest) <= max(highest) < outbox_lowest
+    *medians, _ = rows[before]
+    assert max(lowest) < min(highest)
+    assert max(medians) < outbox_lowest
 
 
 def test_participants_are_in_doubt_until_the_coordinator_is_back():

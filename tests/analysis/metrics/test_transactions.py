@@ -36,7 +36,7 @@ def run_with_commits(commits: list[tuple[int, str, str]]) -> RunBuilder:
     ],
 )
 def test_a_partial_read_is_fractured_and_dirty_if_compensated(commits, audit_ms, fractured, dirty):
-    run = run_with_commits(commits).call(audit_ms, 10, f="audit", node="n1").call(5000, 10, f="audit")
+    run = run_with_commits(commits).audit(audit_ms).audit(5000)
     assert (run.value("fractured-reads"), run.value("dirty-reads")) == (fractured / 2, dirty / 2)
 
 
