@@ -33,6 +33,7 @@ from chaosctl.recording.event_types.consensus import Suspected, TaskStarted
 from chaosctl.recording.events import events_of
 from chaosctl.recording.files.measurements import MeasuredValue
 from chaosctl.recording.recording import Recording
+from chaosctl.recording.spans import subtract_spans
 from chaosctl.support.units import END_OF_TIME, NS_PER_S
 
 
@@ -69,6 +70,7 @@ class FailoverTime:
     - A fault counts if it targets the leader, or if it is a partition that leaves the leader without a majority.
     - A fault that the leader survived on its own does not count.
     - Nor does an operator's command that makes a node the leader, or leaves it so.
+    - If the system is left without any leader while a fault is active, the time until it has one counts too.
     - If there was no failover, the value is a lower bound.
     - If some faults have `until = "failover"`, only they count, because others may end before the system reacts.
     - If chaosctl has to poll for the leader, it may see the failover up to `extra.precision_s` seconds late. The
@@ -82,8 +84,7 @@ class FailoverTime:
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the longest time; nothing if no fault ended a leader's term."""
-        failovers = [_failover_after(observed, term, faults) for term, faults in _faults_by_term(observed)]
-        reactions = list(_awaited_failovers(observed)) or [failover for failover in failovers if failover is not None]
+        reactions = list(_awaited_failovers(observed)) or _all_failovers(observed)
         values = _longest_reaction(observed, reactions)
         delays_ns = polling_delays_ns(observed.recording)
         if values and any(delays_ns.values()):
@@ -150,6 +151,28 @@ def _awaited_failovers(observed: Observed) -> Iterator[_Reaction]:
             yield _Reaction(fault, Interval(fault.start_ns, fault.end_ns, is_open=True))
         elif successor.start_ns > fault.start_ns:
             yield _Reaction(fault, Interval(fault.start_ns, successor.start_ns))
+
+
+def _all_failovers(observed: Observed) -> list[_Reaction]:
+    """Return the failover after each fault that ended a term, and each other time without a leader, in order."""
+    found = (_failover_after(observed, term, faults) for term, faults in _faults_by_term(observed))
+    failovers = [failover for failover in found if failover is not None]
+    # One long fault can end several terms, and a fault on the followers can end a term too.
+    for vacancy in _times_without_leader(observed):
+        active_faults = [fault for fault in observed.phases.faults if fault.start_ns <= vacancy.start_ns < fault.end_ns]
+        is_counted = any(wait.start_ns <= vacancy.start_ns and vacancy.end_ns <= wait.end_ns for _, wait in failovers)
+        if active_faults and not is_counted:
+            failovers.append(_Reaction(active_faults[-1], vacancy))
+    return sorted(failovers, key=lambda failover: failover.interval.start_ns)
+
+
+def _times_without_leader(observed: Observed) -> Iterator[Interval]:
+    """Yield each interval after the first election in which no node was the leader."""
+    run_end_ns = observed.phases.end_ns
+    terms = [(term.start_ns, term.end_ns) for term in observed.terms]
+    elected_ns = terms[0][0] if terms else run_end_ns
+    for start_ns, end_ns in subtract_spans((elected_ns, run_end_ns), terms):
+        yield Interval(start_ns, end_ns, is_open=end_ns == run_end_ns)
 
 
 def _leader_detections(observed: Observed) -> Iterator[_Reaction]:

@@ -5,6 +5,8 @@ the run, the time is a lower bound. n1 leads from the start. Times are in ms, an
 """
 
 import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
 
 from tests.analysis.metrics.leaders import CRASH_MS, SECOND_LEADER, Election, with_crash, with_leaders
 from tests.analysis.metrics.run_builder import MS, RunBuilder
@@ -33,6 +35,39 @@ def test_partition_starts_a_failover_only_if_the_leader_loses_its_majority(fault
 def test_a_node_restarted_may_lead_again():
     run = with_crash(with_leaders()).event(CRASH_MS + 1000, "n1", "became_leader", incarnation=1, term=5)
     assert run.value("failover-time") == 1.0
+
+
+@pytest.mark.thorough
+@settings(max_examples=30)
+@given(
+    terms_and_gaps_ms=st.lists(st.tuples(st.integers(0, 300), st.integers(1, 900)), min_size=1, max_size=5),
+    target=st.sampled_from(["n1", "n2"]),
+)
+def test_each_time_without_a_leader_during_a_fault_counts(terms_and_gaps_ms, target):
+    """n1 steps down and is elected again several times. A term may be empty, and the fault may hit a follower."""
+    run, now_ms = with_leaders().fault(1000, 8000, "delay", targets=[target]), 1000
+    waits_ms = []
+    for term, (term_ms, gap_ms) in enumerate(terms_and_gaps_ms, 1):
+        run.event(now_ms + term_ms, "n1", "stepped_down", term=term)
+        now_ms += term_ms + gap_ms
+        run.event(now_ms, "n1", "became_leader", term=term + 1)
+        if not waits_ms:
+            waits_ms.append(term_ms + gap_ms if target == "n1" else gap_ms)  # A hit leader counts from the fault on.
+        elif term_ms:
+            waits_ms.append(gap_ms)
+        else:
+            waits_ms[-1] += gap_ms
+    assert claim(run, "failover-time") == max(waits_ms) / 1000
+
+
+def test_a_later_leader_that_is_never_replaced_gives_a_lower_bound():
+    run = with_crash(with_leaders(SECOND_LEADER)).event(2000, "n2", "stepped_down", term=2)
+    assert claim(run, "failover-time") == AtLeast(8)
+
+
+def test_a_time_without_a_leader_is_no_failover_if_no_fault_was_active():
+    run = with_crash(with_leaders(SECOND_LEADER)).event(4000, "n2", "stepped_down", term=2)
+    assert claim(run, "failover-time") == 0.7
 
 
 def test_an_election_is_not_charged_to_a_fault_that_the_leader_survived():
