@@ -247,7 +247,7 @@ class _PointRuns:
     def note_coverage(self) -> None:
         sweep = self.runs.sweep
         if not self._has_surveyed:
-            why_ended = "a run failed first" if sweep.has_failed else "the time limit was reached"
+            why_ended = "a run failed first" if sweep.has_failed else "the search ended first"
             sweep.leave_out(CRASHES_AT_POINTS, self._why_impossible or why_ended)
             return
         coverage = self.search.coverage()

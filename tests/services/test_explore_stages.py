@@ -7,6 +7,7 @@ import signal
 from copy import copy
 from pathlib import Path
 from shutil import copytree
+from threading import Thread
 
 import pytest
 from msgspec.structs import replace
@@ -16,6 +17,8 @@ from chaosctl.cli import explore as explore_module
 from chaosctl.cli.app import app
 from chaosctl.cli.running import run_one
 from chaosctl.experiment.load import load_file
+from chaosctl.experiment.toml.dump import as_written
+from chaosctl.experiment.values import toml_text
 from chaosctl.faults.node_faults import Crash, Pause
 from chaosctl.recording.files.run_lookup import read_last_command
 from chaosctl.recording.files.verdict_document import Verdict
@@ -30,6 +33,7 @@ from chaosctl.support.errors import BadInput
 from tests.cli.json_schema import schema_errors
 from tests.reports.timeline.step_rows import step_rows
 from tests.services.experiment.service_files import OPERATIONS, PROGRAM
+from tests.waiting import wait_until
 
 
 def write_service(kind="store", bug="none", folder=Path()):
@@ -104,6 +108,29 @@ def test_no_step_begins_after_the_time_limit_and_the_report_says_so(monkeypatch,
     recording = run_one(plan, tmp_path, simulate=False).recording
     assert [row.fault for row in step_rows(recording)] == ["step-1"]
     assert "the steps from step-2 on" in not_tried(recording)
+
+
+def press_ctrl_c_at_the_pause():
+    wait_until(lambda: any('"pause"' in log.read_text() for log in Path("results").glob("*/*Z-*/faults.jsonl")))
+    os.kill(os.getpid(), signal.SIGINT)
+
+
+@pytest.mark.conformance
+@pytest.mark.processes
+@pytest.mark.parametrize("command", ["explore", "sweep"])
+def test_ctrl_c_does_not_hide_the_writes_that_the_current_run_has_lost(monkeypatch, command):
+    wipe = PlannedStep("wipe", Crash(target="n1", disk="wipe"), 0.1, 0)
+    faults = schedule([wipe, PlannedStep("wait", Pause(target="n1"), 30, 0)], stretch=1)
+    whole_plan = explore_stages.default_plan
+    monkeypatch.setattr(explore_stages, "default_plan", lambda *a, **k: whole_plan(*a, **k)._replace(faults=faults))
+    file = write_service()
+    settings = f'faults = {toml_text([*map(as_written, faults)])}\nduration = "40s"\nwait_for_recovery = true'
+    file.write_text(file.read_text().replace('faults = []\nduration = "500ms"', settings))
+    Thread(target=press_ctrl_c_at_the_pause, daemon=True).start()
+
+    result = chaosctl(f"{command} planted.toml --json")
+    assert result.exit_code == 130
+    assert re.search(r"\d+ acknowledged writes were lost", json.loads(result.stdout)["answer"])
 
 
 # The tests below replay one real run with other verdicts, on a clock of their own.

@@ -27,7 +27,7 @@ from chaosctl.analysis.checks import DURABILITY
 from chaosctl.recording.files.measurements import MetricKey
 from chaosctl.recording.files.search_documents import SeedGroup, SweepDocument, SweptThreshold
 from chaosctl.recording.files.verdict_document import Verdict
-from chaosctl.reports.details.anomalies import main_anomaly
+from chaosctl.reports.details.anomalies import found_anomalies, main_anomaly
 from chaosctl.reports.screen.answer import data_clause, first_clause, partial_reads_clause
 from chaosctl.reports.screen.blocks import GateLine, NextCommand, NoteLine, Screen, StepLine, ValueTable
 from chaosctl.reports.screen.gate import NO_THRESHOLDS, injected_line, listed
@@ -84,11 +84,20 @@ def trouble_answer(document: SweepDocument, folder: Path) -> str:
     if document["failed"]:
         return _failed_answer(document, folder, f"{document['failed']:,} of {total} failed")
     if document["is_interrupted"]:
-        return f"The search was interrupted. Of the {total} that had finished, none failed."
+        return f"The search was interrupted. {_undecided_damage(document, folder) or 'No run had failed until then.'}"
     if document["unknown_reasons"]:
         return " ".join([f"{document['unknown_reasons'][0]}.", *map(_example, document["unknown"][:1])])
     if document["exit_code"] != ExitCode.PASSED:
         return f'The file expects the verdict "{document["expected"]}", but {document["passed"]:,} of {total} passed.'
+    return ""
+
+
+def _undecided_damage(document: SweepDocument, folder: Path) -> str:
+    """Return the damage in a run without a verdict, or "". Most checks cannot judge the run that Ctrl-C has ended."""
+    for group in document["unknown"]:
+        run = kept_run(folder, group["run"])
+        if run and found_anomalies(run):
+            return f"With seed {group['seeds'][0]}, {data_clause(run)}."
     return ""
 
 
