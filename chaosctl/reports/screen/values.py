@@ -18,6 +18,8 @@ def measured_text(run: StoredRun, metric: str, measured: MeasuredValue | Thresho
     thresholds = [each for each in run.thresholds if each.metric == metric]
     limits = [limit for each in thresholds for limit in (each.min, each.max) if limit is not None]
     bounds = measured.bounds
+    if isinstance(measured, MeasuredValue) and metric == "availability" and measured.is_lower_bound:
+        return bounds_text((measured.value, measured.extra["at_most"]), unit, limits)
     if measured.is_lower_bound:
         return at_least_text(min(bounds, default=measured.value), unit, limits)
     if not bounds:

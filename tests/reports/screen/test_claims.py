@@ -33,6 +33,24 @@ class Seats:
 # The verdict and the gate.
 
 
+@pytest.mark.thorough
+def test_an_availability_with_two_bounds_is_shown_as_a_range(simulated):
+    """The pause ends before a healthy request could, so the run gives no exact value."""
+    run = simulated("""
+        seed = 1
+        duration = "3s"
+        system.pattern = "quorum-register"
+        workload = { rate = 20, timeout = "2s" }
+        network.latency = "150ms"
+        faults = [{ kind = "pause", target = "n3", at = "1s", duration = "400ms" }]
+        expect.thresholds = ["availability >= 80% during faults"]
+    """)
+    measured = run.metrics.find("availability", phase="faults")
+    cell = cell_of(run, "availability", "during faults")
+    assert range_of(cell) == (100 * measured.value, 100 * measured.extra["at_most"])
+    assert screen_of(run).gate[0].value == cell
+
+
 @pytest.mark.parametrize(
     ("verdict", "expected", "exit_code", "sign"),
     [
