@@ -16,7 +16,7 @@ from chaosctl.analysis.metrics.outage_estimate import OutageEstimate
 from chaosctl.analysis.metrics.outages import outages_of
 from chaosctl.faults.wording import name_nodes
 from chaosctl.recording.files.stored_run import StoredRun
-from chaosctl.recording.recording import Recording
+from chaosctl.recording.recording import Recording, cached_per_recording
 from chaosctl.reports.details.anomalies import failed_checks
 from chaosctl.reports.details.failed_requests import failures_at_startup, failures_without_fault
 from chaosctl.reports.details.tables import overall_value
@@ -68,8 +68,8 @@ def brief_clauses(run: StoredRun) -> list[str]:
     if not counted_outages(run.recording):
         return [f"{availability} succeeded"] if availability else []
     if not _failures_clause(run):
-        return [f"down {_downtime_text(run)}", "waited out"]
-    return [f"{availability} succeeded", f"down {_downtime_text(run)}"]
+        return [f"downtime {_downtime_text(run)}", "waited out"]
+    return [f"downtime {_downtime_text(run)}", f"{availability} succeeded"]
 
 
 # The requests.
@@ -178,6 +178,7 @@ def _downtime_text(run: StoredRun) -> str:
     return measured_text(run, "downtime", overall_value(run, "downtime"))
 
 
+@cached_per_recording
 def _worse_local_outage(recording: Recording) -> ListedOutage | None:
     local = max(outages_of_some_clients(recording), key=lambda listed: listed.outage.seconds, default=None)
     # Amid many failures, some come in a row by chance. That is no outage of its own.
