@@ -122,6 +122,11 @@ def starting_at(entry: Entry, time_s: float) -> Entry:
     return entry.model_copy(update={"at": time_s if isinstance(entry, ScriptStep) else Range(time_s, time_s)})
 
 
+def lasting(fault: FaultTable, length_s: float) -> FaultTable:
+    key = "restart_after" if fault.ends_after() else "duration"
+    return fault.model_copy(update={key: Range(length_s, length_s)})
+
+
 def rounder_times(time_s: float) -> Iterator[float]:
     """Yield the neighbours of a time that have fewer digits, the roundest first.
 

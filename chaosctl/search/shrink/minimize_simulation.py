@@ -5,34 +5,36 @@ entries come last:
 
 1. *Pin* each fault to what it did (`single_faults.py`), and *cut* the run off after its first violation.
 2. Send the last few operations at once, without any fault. A race needs no more.
-3. Remove halves of the faults, as delta debugging does, and cut the run again after each success.
-4. *Restage* the last few faults at the start of a run, with several seeds. Most bugs need nothing before them.
+3. *Restage* the faults and requests before the evidence at the start of a run (`excerpts.py`), with several seeds.
+4. Remove halves of the faults, as delta debugging does, and cut the run again after each success.
 5. Replace the load with a script, remove operations and faults, and close the idle gaps between those that remain.
 6. Replace what chance does to messages with faults on single messages (`single_messages.py`).
-7. Try other seeds with only the last few operations, and with only three of the nodes.
+7. Let one longer fault do the work of two.
+8. Try other seeds with only the last few operations, and with only three of the nodes.
 
 If many faults remain, they usually depend on each other's timing: without one cut of a moving partition, all later ones
 miss their messages. No edit helps then, so we *redraw*: we search short runs with few faults for the same violation,
-and take all steps again from the first one that has it.
+and take all steps again, from the first one that has it or else from where we were.
 
 The result is a local minimum: it needs each of its faults with its seed, but another seed may need fewer.
 """
 
 from collections.abc import Iterator
 from contextlib import suppress
-from itertools import combinations, islice, product
-from typing import NamedTuple
+from itertools import combinations, islice, permutations, product
 
 from chaosctl.analysis.verdict.gravity import Gravity
+from chaosctl.experiment.fault_table import fault_names
 from chaosctl.experiment.model import DEFAULT_NODES, Experiment
 from chaosctl.faults.node_faults import Crash
 from chaosctl.runner.plan import make_plan
 from chaosctl.runner.subjects import subject_of
 from chaosctl.search.shrink import edits
+from chaosctl.search.shrink.excerpts import Timeline
 from chaosctl.search.shrink.reduction import SCRIPT_PATH, Reduction, with_value
 from chaosctl.search.shrink.result import WORK_PER_S
-from chaosctl.search.shrink.shrinker import Shrinker
-from chaosctl.search.shrink.single_faults import with_single_faults
+from chaosctl.search.shrink.shrinker import Shrinker, SimulatedRun
+from chaosctl.search.shrink.single_faults import exactly, periods_of, with_single_faults
 from chaosctl.search.shrink.single_messages import (
     has_random_messages,
     script_of,
@@ -43,6 +45,7 @@ from chaosctl.search.shrink.single_messages import (
 )
 from chaosctl.search.swarm import draw_short
 from chaosctl.support.errors import RunError
+from chaosctl.support.units import NS_PER_S
 
 # These numbers only decide which candidates are tried first. None of them can make a result wrong.
 
@@ -50,7 +53,10 @@ FRACTIONS = (1 / 16, 1 / 8, 1 / 4, 1 / 2)
 """The parts of its duration after which a run is cut."""
 
 WINDOWS = (1, 2, 3, 5, 8)
-"""How many faults or operations in a row are tried as the whole incident."""
+"""How many operations in a row are tried as the whole incident."""
+
+EXCERPT_SIZES = (2, 4, 8, 16, 32, 64)
+"""How many faults and requests before the evidence an excerpt has."""
 
 OVERLAPS = (2, 4, 8, 16)
 """How many operations are sent at once in place of the faults."""
@@ -63,12 +69,6 @@ RESTAGED_SEEDS = 12
 BACKGROUND_INTERVAL = 4
 """One in this many of those seeds also keeps the faults that last for the whole run, such as random loss."""
 
-MAX_RESTAGED_LENGTH = 0.7
-"""A restaged run is worth trying if it takes at most this part of the time of the best one."""
-
-RESTAGING_WORK = 3 * WORK_PER_S
-"""The work that restaging may take, so that the other steps get their turn if it finds nothing."""
-
 GAPS_S = (0.01, 0.1, 0.5, 1.0)
 """The lengths to which an idle gap is shortened."""
 
@@ -80,7 +80,7 @@ LUCKY_SEEDS = 4
 MAX_CHOICES_OF_NODES = 10
 """All ways to choose three of five nodes, which are the most that a swarm picks."""
 
-OTHER_SEEDS_WORK = 2 * WORK_PER_S
+OTHER_SEEDS_WORK = 3 * WORK_PER_S
 """The work of each search for a smaller run with another seed. The result is a local minimum even if that runs out."""
 
 FEW_FAULTS = 3
@@ -101,13 +101,13 @@ def minimize(shrinker: Shrinker, work: float) -> bool:
     Each of the three stages may take this much `work`: the steps, the redrawing, and the steps after it.
     """
     is_finished = _take_steps(shrinker, work)
+    if shrinker.best.fault_count <= MAX_FAULTS:
+        return is_finished
     # Faults that the user has written are only ever reduced, and never replaced by others.
-    if shrinker.best.fault_count > MAX_FAULTS and shrinker.original.experiment.generated.drawn_faults:
+    if shrinker.original.experiment.generated.drawn_faults:
         with shrinker.limited_to(work), suppress(RunError):  # A bug may break the pilot run down.
             _redraw(shrinker)
-        if shrinker.best.fault_count <= MAX_FAULTS:
-            return _take_steps(shrinker, work)
-    return is_finished
+    return _take_steps(shrinker, work)
 
 
 def _redraw(shrinker: Shrinker) -> None:
@@ -127,16 +127,15 @@ def _redraw(shrinker: Shrinker) -> None:
 
 def _take_steps(shrinker: Shrinker, work: float) -> bool:
     with shrinker.limited_to(work):
-        storm = _storm_of(shrinker)
         _pin(shrinker)
         _calm(shrinker)
         if not _overlap_operations(shrinker):
+            with shrinker.limited_to(OTHER_SEEDS_WORK):
+                _restage(shrinker)
             _remove_halves(shrinker)
-            with shrinker.limited_to(RESTAGING_WORK):
-                _restage(shrinker, storm)
         _remove_entries(shrinker)
         _replace_chance(shrinker)
-        for remove in (_remove_prelude, _remove_nodes):
+        for remove in (_merge_faults, _remove_triggers, _remove_prelude, _remove_nodes):
             before = shrinker.best
             with shrinker.limited_to(OTHER_SEEDS_WORK):
                 remove(shrinker)
@@ -205,47 +204,30 @@ def _overlap_operations(shrinker: Shrinker) -> bool:
     return shrinker.adopt_first(edits.with_script(healthy, script) for script in scripts)
 
 
-class _Storm(NamedTuple):
-    """The original run up to its last evidence, with one fault per occurrence. Restaging chooses from these faults."""
-
-    experiment: Experiment
-    first_evidence_s: float
-
-
-def _storm_of(shrinker: Shrinker) -> _Storm:
-    storm = with_single_faults(shrinker.experiment, shrinker.best.recording, keeps_roles=True)
-    return _Storm(edits.ended_after(storm, _last_evidence_s(shrinker)), shrinker.evidence_times_s()[0])
+def _restage(shrinker: Shrinker) -> None:
+    """Adopt an excerpt of the run that fails too, and then an excerpt of that, for as long as there is one."""
+    # With a single fault, closing the gap before it does the same.
+    while shrinker.best.fault_count > 1 and shrinker.adopt_first(_excerpts(shrinker)):
+        _cut(shrinker)
 
 
-def _restage(shrinker: Shrinker, storm: _Storm) -> None:
-    """Adopt the first restaged run that fails, and that is much shorter than the best one."""
-    best = shrinker.experiment
-    if len(best.faults) <= 1:  # Closing the gap before that fault does the same.
-        return
-    experiment = with_value(with_constant_latency(storm.experiment), ("grace",), best.grace)
-    for candidate in _restaged(experiment, storm.first_evidence_s):
-        if candidate.duration < MAX_RESTAGED_LENGTH * best.duration and shrinker.adopt(candidate):
-            _pin(shrinker)
-            return
+def _excerpts(shrinker: Shrinker) -> Iterator[Experiment]:
+    """Yield runs that begin with the faults and requests before the first or the last evidence, the smallest first."""
+    timeline = Timeline(shrinker.best)
+    ends_s = sorted({shrinker.evidence_times_s()[0], _last_evidence_s(shrinker)})
+    excerpts = []
+    for size, end_s in product(EXCERPT_SIZES, ends_s):
+        times_s = [time_s for time_s in timeline.times_s if time_s <= end_s][-size:]
+        if times_s and size <= len(timeline.times_s) / 2:
+            excerpts.append(timeline.excerpt(times_s[0], end_s))
 
-
-def _restaged(storm: Experiment, first_evidence_s: float) -> Iterator[Experiment]:
-    """Yield runs that begin with the few faults before the end of a storm, or with those around its first evidence."""
-    timed = sorted(filter(edits.start_of, storm.faults), key=edits.start_of)
-    lasting = [fault for fault in storm.faults if not edits.start_of(fault)]
-    before_evidence = sum(edits.start_of(fault) <= first_evidence_s for fault in timed)
-    ends = dict.fromkeys([len(timed), min(len(timed), before_evidence + 1)])
-    for attempt, size, end in product(range(RESTAGED_SEEDS), WINDOWS, ends):
-        if size > end:
-            continue
-        window = timed[end - size : end]
-        start_s = edits.start_of(window[0])
-        lead_s = min(start_s, LEADS_S[attempt % len(LEADS_S)])
-        background = lasting if (attempt + 1) % BACKGROUND_INTERVAL == 0 else []
-        incident = edits.with_faults(storm, [*background, *window])
-        if later := timed[end + 1 :]:  # The rest of the storm is gone, so nothing would happen in its time.
-            incident = edits.ended_after(incident, max(first_evidence_s, edits.start_of(later[0])))
-        candidate = edits.moved(incident, start_s, lead_s)
+    for attempt, excerpt in product(range(RESTAGED_SEEDS), excerpts):
+        start_s = min([*map(edits.start_of, excerpt.faults), *map(edits.start_of, excerpt.workload.script)])
+        candidate = edits.moved(excerpt, start_s, min(start_s, LEADS_S[attempt % len(LEADS_S)]))
+        if attempt % 2 == 0:  # This is easier to shrink further, but only a random latency reorders messages.
+            candidate = with_constant_latency(candidate)
+        if (attempt + 1) % BACKGROUND_INTERVAL == 0:
+            candidate = edits.with_faults(candidate, [*timeline.background, *candidate.faults])
         yield edits.with_seed_offset(candidate, attempt)
 
 
@@ -310,6 +292,48 @@ def _remove_luck(shrinker: Shrinker) -> None:
     if (constant := with_constant_latency(experiment)) != experiment:
         smaller.insert(0, constant)
     shrinker.adopt_first(edits.with_seed_offset(*pair) for pair in product(smaller, range(LUCKY_SEEDS)))
+
+
+def _merge_faults(shrinker: Shrinker) -> None:
+    """Let one fault last for the time of two. A storm keeps a node away with several short faults in a row."""
+    while shrinker.adopt_first(_with_merged_faults(shrinker.best)):
+        pass
+
+
+def _with_merged_faults(run: SimulatedRun) -> Iterator[Experiment]:
+    """Yield the experiment with each fault in place of itself and another one, the closest pairs first."""
+    faults = dict(zip(fault_names(run.experiment.faults), run.experiment.faults, strict=True))
+    pairs = permutations(periods_of(run.experiment, run.recording), 2)
+    for kept, dropped in sorted(pairs, key=lambda pair: abs(pair[0].start_ns - pair[1].start_ns)):
+        fault = faults[kept.row.name]
+        if fault.is_instant or fault.every or fault.count:
+            continue
+        start_ns = kept.start_ns if fault.when else min(kept.start_ns, dropped.start_ns)
+        length_ns = max(kept.end_ns, dropped.end_ns) - start_ns
+        if length_ns == kept.end_ns - kept.start_ns:  # That would only remove the other fault.
+            continue
+        longer = edits.lasting(fault, length_ns / NS_PER_S)
+        if not fault.when:
+            longer = edits.starting_at(longer, start_ns / NS_PER_S)
+        merged = faults | {kept.row.name: longer}
+        del merged[dropped.row.name]
+        yield edits.with_faults(run.experiment, list(merged.values()))
+
+
+def _remove_triggers(shrinker: Shrinker) -> None:
+    """If many faults remain, give each crash its time. Another fault may be there only to bring about its trigger."""
+    run = shrinker.best
+    if run.fault_count <= MAX_FAULTS:
+        return
+    names = fault_names(run.experiment.faults)
+    for period in periods_of(run.experiment, run.recording):
+        number = names.index(period.row.name)
+        fault = run.experiment.faults[number]
+        if isinstance(fault, Crash) and fault.when:
+            timed = fault.model_copy(
+                update={"at": exactly(period.start_ns), "when": None, "target": period.row.targets}
+            )
+            shrinker.adopt(with_value(shrinker.experiment, ("faults", number), timed))
 
 
 def _remove_prelude(shrinker: Shrinker) -> None:

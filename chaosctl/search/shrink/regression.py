@@ -51,13 +51,15 @@ Load = dict[str, list[ScriptStep]]
 def make_regression_test(shrinker: Shrinker, work: float) -> bool:
     """Make `shrinker.best` a regression test, and return whether all that it needs for a verdict could be added.
 
-    Each of the three parts may take this much `work`, so that none of them can starve the next.
+    Each of the four parts may take this much `work`, so that none of them can starve the next.
     """
     has_recovery = has_load = False
     with shrinker.limited_to(work):
         has_recovery = _let_system_recover(shrinker)
     with shrinker.limited_to(work):
-        _round_times(shrinker)
+        _round_starts(shrinker)
+    with shrinker.limited_to(work):
+        _round_lengths(shrinker)
         # At the new times, the failure may need less.
         Reduction(shrinker.experiment, shrinker.adopt).remove_chunks(("faults",))
         Reduction(shrinker.experiment, shrinker.adopt).remove_chunks(SCRIPT_PATH)
@@ -114,8 +116,7 @@ def _with_ending_faults(run: SimulatedRun) -> Experiment:
             faults.append(fault)
             continue
         length_s = max(1, period.end_ns - period.start_ns) / NS_PER_S
-        key = "restart_after" if fault.ends_after() else "duration"
-        faults.append(fault.model_copy(update={key: Range(length_s, length_s)}))
+        faults.append(edits.lasting(fault, length_s))
     return edits.with_faults(experiment, faults)
 
 
@@ -131,10 +132,14 @@ def _next_step_s(time_s: float) -> float:
 # Round times.
 
 
-def _round_times(shrinker: Shrinker) -> None:
-    """Give each time as few digits as possible."""
+def _round_starts(shrinker: Shrinker) -> None:
+    """Give the time of each entry as few digits as possible."""
     for index in range(1, len(edits.start_times(shrinker.experiment))):
         _round_start(shrinker, index)
+
+
+def _round_lengths(shrinker: Shrinker) -> None:
+    """Give the length of each fault, and of the run, as few digits as possible."""
     for number in range(len(shrinker.experiment.faults)):
         for key in LENGTH_KEYS:
             _round_length(shrinker, ("faults", number, key))

@@ -13,35 +13,31 @@ from chaosctl.experiment.fault_table import fault_names
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.values import Range
 from chaosctl.faults.fault import Fault
-from chaosctl.faults.link_faults import LinkFault
-from chaosctl.faults.node_faults import Operator
 from chaosctl.faults.partition import PHRASE_BY_SHAPE, Partition
 from chaosctl.recording.recording import Recording
 from chaosctl.support.units import NS_PER_S
 
-TARGET_KEYS = ("target", "source", "dest", "groups", "shape")
 
-
-def with_single_faults(experiment: Experiment, recording: Recording, *, keeps_roles: bool = False) -> Experiment:
-    """Return the experiment with a fault for each occurrence in its run, in their order.
-
-    With `keeps_roles`, network faults and commands keep targets such as "leader", in place of the nodes that they hit.
-    That suits a run without the earlier faults, in which another node may be the leader.
-    """
+def with_single_faults(experiment: Experiment, recording: Recording) -> Experiment:
+    """Return the experiment with a fault for each occurrence in its run, in their order."""
     by_name = dict(zip(fault_names(experiment.faults), cast("list[Fault]", experiment.faults), strict=True))
-    periods = [period for period in Phases.of(recording).faults if period.row.name in by_name]
+    periods = periods_of(experiment, recording)
     counts = Counter(period.row.name for period in periods)
     singles = []
     for period in periods:
         fault = by_name[period.row.name]
-        length = _exactly(max(1, period.end_ns - period.start_ns))
+        length = exactly(max(1, period.end_ns - period.start_ns))
         keys = _start_keys(fault, period) | _shape_keys(fault, period, recording)
         if counts[period.row.name] > 1:
             keys["name"] = None
-        if keeps_roles and isinstance(fault, Partition | LinkFault | Operator):
-            keys |= {key: value for key, value in fault if key in TARGET_KEYS}
         singles.append(fault.fixed_to(period.row, length, experiment.network.regions).model_copy(update=keys))
     return experiment.model_copy(update={"faults": singles})
+
+
+def periods_of(experiment: Experiment, recording: Recording) -> list[FaultPeriod]:
+    """Return the occurrences of the experiment's faults, in their order."""
+    names = set(fault_names(experiment.faults))
+    return [period for period in Phases.of(recording).faults if period.row.name in names]
 
 
 def _start_keys(fault: Fault, period: FaultPeriod) -> dict[str, Any]:
@@ -49,7 +45,7 @@ def _start_keys(fault: Fault, period: FaultPeriod) -> dict[str, Any]:
     row = period.row
     keys: dict[str, Any] = dict.fromkeys(("every", "count", "after", "when"))
     if not (fault.when and (row.trigger or row.point)):
-        return keys | {"at": _exactly(period.start_ns)}
+        return keys | {"at": exactly(period.start_ns)}
 
     # Only the trigger finds the right place among the steps of one instant. It is armed just before.
     when = fault.when.model_copy(update={"nth": 1, "probability": 1.0})
@@ -57,8 +53,8 @@ def _start_keys(fault: Fault, period: FaultPeriod) -> dict[str, Any]:
         node, _, point = row.point.partition("/")
         when = when.model_copy(update={"failpoint": point, "node": node})
     if row.stall_ns:
-        keys |= {"duration": _exactly(row.stall_ns), "target": None}
-    return keys | {"when": when, "at": _exactly(max(0, period.start_ns - 1))}
+        keys |= {"duration": exactly(row.stall_ns), "target": None}
+    return keys | {"when": when, "at": exactly(max(0, period.start_ns - 1))}
 
 
 def _shape_keys(fault: Fault, period: FaultPeriod, recording: Recording) -> dict[str, Any]:
@@ -73,5 +69,5 @@ def _shape_keys(fault: Fault, period: FaultPeriod, recording: Recording) -> dict
     }
 
 
-def _exactly(time_ns: int) -> Range:
+def exactly(time_ns: int) -> Range:
     return Range(time_ns / NS_PER_S, time_ns / NS_PER_S)

@@ -145,3 +145,24 @@ def test_a_fault_that_only_makes_operations_overlap_is_removed():
     Path("paused.toml").write_text(PAUSED)
     document = json.loads(output_of("shrink paused.toml --seed 1 --json"))
     assert (document["before"]["faults"], document["after"]["faults"]) == (1, 0)
+
+
+IN_A_ROW = """
+name = "in-a-row"
+duration = "2s"
+system = { pattern = "saga", broken = "no-compensation-on-timeout", nodes = 3 }
+faults = [
+    { kind = "partition", shape = "one-way", from = "n2", at = "90ms", duration = "40ms" },
+    { kind = "partition", shape = "one-way", from = "n2", at = "130ms", duration = "60ms" },
+    { kind = "partition", shape = "one-way", from = "n2", at = "190ms", duration = "150ms" },
+]
+workload.script = [{ at = "100ms", node = "n1", f = "transfer", value = { from = "a0", to = "a1", amount = 5 } }]
+"""
+"""Each partition drops a response that would have kept the orchestrator from giving up."""
+
+
+@pytest.mark.thorough
+def test_short_faults_in_a_row_become_one_long_fault():
+    Path("in-a-row.toml").write_text(IN_A_ROW)
+    document = json.loads(output_of("shrink in-a-row.toml --seed 1 --json"))
+    assert (document["before"]["faults"], document["after"]["faults"]) == (3, 1)
