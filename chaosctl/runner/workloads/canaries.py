@@ -120,25 +120,28 @@ class Canaries:
 
     # The load.
 
-    def key_for_write(self) -> int | None:
-        """Return the canary key for the next write of the load, or None if that write goes to the file's keys."""
+    def key_for_write(self, *, is_fault_due: bool) -> int | None:
+        """Return the canary key for the next write of the load, or None if that write goes to the file's keys.
+
+        `is_fault_due` announces a fault that no timer starts, such as a crash at the next file system call.
+        """
         if self.outlook is None:
             return None
         counts = self._writes_in_run, self._writes_since_change
         for count in counts:
             count.total += 1
-        key = self._choose_key(self.outlook)
+        key = self._choose_key(self.outlook, is_fault_due=is_fault_due)
         if key is not None:
             for count in counts:
                 count.to_canaries += 1
         return key
 
-    def _choose_key(self, outlook: FaultOutlook) -> int | None:
+    def _choose_key(self, outlook: FaultOutlook, *, is_fault_due: bool) -> int | None:
         if self._writes_in_run.has_reached(MAX_SHARE):
             return None
         if outlook.is_partitioned() and self._writes_since_change.has_reached(MAX_SHARE_IN_PARTITION):
             return None
-        if self._is_near_change():
+        if self._is_near_change() or (is_fault_due and self._limit):
             key = self._take_key()
             if key is None and self.used_up_ns is None:
                 self.used_up_ns = outlook.now_ns()
@@ -198,8 +201,12 @@ class Canaries:
         old_keys = [key for key in self.keys if key not in self._unread and key not in self._samples]
         keys = []
         for number in range(count):
-            keys.append(old_keys.pop() if number % 2 and old_keys else self._take_key())
-        return [key for key in keys if key is not None]
+            if number % 2 and old_keys:
+                keys.append(old_keys.pop())
+                self._unread[keys[-1]] = None  # A write that the fault interrupts may damage the old value.
+            elif (key := self._take_key()) is not None:
+                keys.append(key)
+        return keys
 
     def take_unread(self) -> list[int]:
         """Return the keys that were written since they were last read back, and count them as read."""

@@ -98,7 +98,7 @@ class KeyValueWorkload(Workload):
             case "read":
                 canary = self.canaries.key_for_read()
             case "write":
-                canary = self.canaries.key_for_write()
+                canary = self.canaries.key_for_write(is_fault_due=self.is_holding)
             case _:
                 canary = None
         return Invocation(operation.f, [key if canary is None else canary, value])

@@ -16,6 +16,7 @@ import pytest
 
 from chaosctl.runner.workloads import WORKLOADS
 from chaosctl.runner.workloads.bank import Bank, BankOptions
+from chaosctl.runner.workloads.canaries import FaultOutlook
 from chaosctl.runner.workloads.consensus import Consensus, Leadership
 from chaosctl.runner.workloads.kafka import KafkaWorkload
 from chaosctl.runner.workloads.key_value import KeyValueOptions, KeyValueWorkload
@@ -27,6 +28,7 @@ from chaosctl.runner.workloads.shop import Shop
 from chaosctl.runner.workloads.txn import TxnListAppend, TxnOptions, TxnRwRegister
 from chaosctl.runner.workloads.workload import Invocation, Outcome, Workload, WorkloadOptions
 from chaosctl.support import registry
+from chaosctl.support.units import END_OF_TIME
 from tests.conftest import plan_of, text_of
 
 NODES = ("n1", "n2", "n3")
@@ -380,6 +382,25 @@ def test_a_key_that_only_a_script_uses_is_probed_too(key):
     workload = plan_of(text_of("raft/crash")).workload
     assert workload.probe_key("write", key).value[0] == key
     assert workload.probe_key("cas", key) is None  # Nobody has seen a value yet.
+
+
+def test_each_overwrite_that_a_crash_point_may_interrupt_is_read_back():
+    """Otherwise the next write to that key repairs it, and a store that destroys the old value passes."""
+    workload = KeyValueWorkload(KeyValueOptions(reads=0), NODES, {})
+    workload.canaries.outlook = FaultOutlook(lambda: 0, lambda: END_OF_TIME, lambda: False, lambda: False)
+    written = set()
+    for _ in range(100):
+        [write] = generate(workload, 1)
+        workload.outcome(write, {})
+        written.add(write.value[0])
+    workload.read_back()
+
+    workload.is_holding = True
+    in_flight = [*generate(workload, 8), *workload.last_writes(4, Random(1))]
+
+    overwritten = {write.value[0] for write in in_flight} & written
+    assert overwritten
+    assert overwritten <= {read.value[0] for read in workload.read_back()}
 
 
 @pytest.mark.parametrize("longest", [1, 4, 100])
