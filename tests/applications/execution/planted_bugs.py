@@ -22,6 +22,8 @@ SCHEMA = """
     CREATE TABLE records (id serial PRIMARY KEY, thing text);
     CREATE TABLE jobs (thing text PRIMARY KEY)"""
 
+seen_orders = set()
+
 
 def connect():
     import psycopg  # noqa: PLC0415 - the stubs need no driver.
@@ -101,6 +103,16 @@ def close(db, key):
 def announce(db, key):
     if not db.execute("SELECT 1 FROM records WHERE thing = %s", [key]).rowcount:
         record(db, key)
+
+
+def order(db, key):
+    """The bug remembers the order as done before it commits."""
+    if BUG:
+        is_new = key not in seen_orders
+        seen_orders.add(key)
+    else:
+        is_new = db.execute("UPDATE things SET state = 'ordered' WHERE id = %s AND state = 'open'", [key]).rowcount
+    return record(db, key) if is_new else 409
 
 
 def call_bank(key, timeout):

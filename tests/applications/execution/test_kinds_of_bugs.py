@@ -95,6 +95,17 @@ def test_the_bug_is_found_and_its_twin_passes_the_regression_test(kind):
 
 @pytest.mark.conformance
 @pytest.mark.processes
+@pytest.mark.parametrize(("bug", "verdict"), [(True, "unknown"), (False, "pass")])
+def test_a_retry_that_is_told_that_undone_work_is_done_prevents_a_pass(bug, verdict):
+    require("postgresql", "redis")
+    write_application(Kind("", "POST order/ID", ""), bug=bug)
+    result = explore("bugs.toml", "--workers=1", "--only=order")
+    assert result["verdict"] == verdict, result["why"]
+    assert any("claims work" in each["cause"] for each in result["findings"]) == bug
+
+
+@pytest.mark.conformance
+@pytest.mark.processes
 def test_a_request_with_fixed_data_prevents_a_pass():
     require("postgresql", "redis")
     write_application(Kind("", "POST announce/sale", ""), bug=True)
