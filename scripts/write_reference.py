@@ -256,7 +256,8 @@ def _value_text(value: Any, annotation: Any) -> str:
 
 def _type_text(annotation: Any) -> str:
     """Return a type in the words of experiment.md, such as "integer (≥ 1)"."""
-    return " or ".join(dict.fromkeys(map(_member_text, union_members(annotation))))
+    text = " or ".join(dict.fromkeys(map(_member_text, union_members(annotation))))
+    return text.replace("table or table", "table")  # A member can be a union itself, and end in a table.
 
 
 def _member_text(member: Any) -> str:

@@ -64,13 +64,13 @@ class DetectionTime:
 class FailoverTime:
     """Time from a fault on the leader until a node becomes leader. This may be the same node.
 
-    If the leader crashes at 1 s and n2 wins the election at 1.3 s, the value is 0.3 s.
+    If the leader crashes at 1 s and n2 wins the election at 1.3 s, the value is 0.3 s. Any other time without a leader
+    counts too if it begins during a fault, as when a long delay also ends the next term. The value is the longest one.
 
-    - With several failovers, the longest counts. `extra.each` lists them all.
+    - `extra.each` lists all these times.
     - A fault counts if it targets the leader, or if it is a partition that leaves the leader without a majority.
     - A fault that the leader survived on its own does not count.
     - Nor does an operator's command that makes a node the leader, or leaves it so.
-    - If the system is left without any leader while a fault is active, the time until it has one counts too.
     - If there was no failover, the value is a lower bound.
     - If some faults have `until = "failover"`, only they count, because others may end before the system reacts.
     - If chaosctl has to poll for the leader, it may see the failover up to `extra.precision_s` seconds late. The

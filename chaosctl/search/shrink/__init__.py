@@ -40,7 +40,10 @@ from chaosctl.support.text import safe_name
 __all__ = ["EXPLORATION_WORK", "Budget", "ShrinkResult", "save", "shrink"]
 
 EXPLORATION_WORK = 10 * WORK_PER_S
-"""The work that `explore` gives each stage of `minimize`. That takes about 10 s, and most failures need one stage."""
+"""The work that `explore` gives each stage of `minimize`.
+
+Most failures need one stage. A hard one needs several, and takes 30 to 40 CPU seconds in all.
+"""
 
 
 def shrink(
