@@ -34,7 +34,7 @@ from chaosctl.applications.execution.injection.attempts import Attempts
 from chaosctl.applications.execution.injection.failover import Failover
 from chaosctl.applications.execution.injection.injection import Injector
 from chaosctl.applications.execution.scenario.playback import Diverged, ScenarioStep
-from chaosctl.applications.execution.scenario.serial_order import serial_orders
+from chaosctl.applications.execution.scenario.serial_order import SerialOrder, serial_orders
 from chaosctl.applications.execution.warm_up.replicas import Replicas
 from chaosctl.applications.experiment.trials import CrashTrial, FailoverTrial
 from chaosctl.applications.oracle.next_step import SampleAgain, next_step
@@ -168,20 +168,27 @@ class TrialRunner:
     async def _prepare(self, steps: list[ScenarioStep], trial: Trial) -> None:
         """Make the reference runs with which the trial will be compared. Raises Diverged and _Impossible."""
         # A race or a retry is compared with two requests in a row, in each possible order.
-        for order in serial_orders(steps, trial.race):
+        orders = serial_orders(steps, trial.race)
+        for order in orders:
             await self.harness.ensure_reference(order)
-            first, second = order.steps
-            # A race skips whatever the scenario does between its two steps. If the later step then fails even in the
-            # scenario's order, the race would test nothing.
-            if first.number < second.number:
-                run = self.harness.references_of(order)[0]
-                answer = run.answers[1]
-                if answer.status != second.status and (answer.is_refusal or answer.is_error):
-                    raise _Impossible(f"sent early, {second.name} gets {answer.status}")
+        if trial.race == "together":
+            self._require_later_step_to_work(*orders)
         # Restart the programs before a long outage. Some client libraries give up only at their first reconnection, as
         # in celery#8030, so a program that has reconnected in an earlier trial would hide the bug.
         if isinstance(trial.fault, CrashTrial) and trial.fault.restart_after.high >= OUTAGE_S and self.is_search:
             await self.health.renew_programs()
+
+    def _require_later_step_to_work(self, in_order: SerialOrder, swapped: SerialOrder) -> None:
+        """Raise _Impossible if the later step of a race fails in both orders, because the race would test nothing.
+
+        That happens if it needs a step between the two, which the race skips. If it fails only after the earlier step,
+        the two compete, as for the last seat.
+        """
+        later = in_order.steps[1]
+        _, if_second = self.harness.references_of(in_order)[0].answers
+        if_first, _ = self.harness.references_of(swapped)[0].answers
+        if all(each.status != later.status and (each.is_refusal or each.is_error) for each in (if_second, if_first)):
+            raise _Impossible(f"sent early, {later.name} gets {if_second.status}")
 
     def _servers_to_read_at_commits(self, trial: Trial) -> list[str]:
         """Return the servers to read between a trial's commits, to see the steps of an abort (`changes/stages.py`).

@@ -73,6 +73,10 @@ def cancel(db, key):
 login = pay
 
 
+def reopen(db, key):
+    update(db, "state", key, "open")
+
+
 def number(db, key):
     return str(db.execute("UPDATE things SET amount = amount + 1 WHERE id = %s RETURNING amount", [key]).fetchone()[0])
 
@@ -107,11 +111,10 @@ def announce(db, key):
 
 def order(db, key):
     """The bug remembers the order as done before it commits."""
-    if BUG:
-        is_new = key not in seen_orders
-        seen_orders.add(key)
-    else:
-        is_new = db.execute("UPDATE things SET state = 'ordered' WHERE id = %s AND state = 'open'", [key]).rowcount
+    if BUG and key in seen_orders:
+        return 409
+    seen_orders.add(key)
+    is_new = db.execute("UPDATE things SET state = 'ordered' WHERE id = %s AND state = 'open'", [key]).rowcount
     return record(db, key) if is_new else 409
 
 

@@ -32,6 +32,8 @@ class Kind(NamedTuple):
 
 KINDS = [
     Kind("racing with a payment", "POST pay/ID; POST cancel/ID", "and POST /pay/*, race: answers"),
+    # No request of this scenario is rejected, unless a race skips the one in the middle.
+    Kind("last item", "POST pay/ID; POST reopen/ID; POST cancel/ID", "and POST /pay/*, race: answers"),
     Kind("link that works twice", "GET login/ID", "race: records"),
     Kind("deadlock", "POST transfer/ID/ann; POST transfer/ID/ben", "deadlock"),
     Kind("stale cache", "GET show/ID; POST close/ID; GET show/ID | grep closed", "after a race", "CACHE_URL"),

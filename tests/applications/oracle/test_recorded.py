@@ -77,6 +77,14 @@ def test_a_counted_retry_beside_a_clean_abort_is_a_question_and_its_answer_passe
     assert not judged_instances("counted-retry", question.choices[0])[0].judgements[0].symptoms
 
 
+@pytest.mark.thorough
+def test_a_transfer_that_only_a_retry_completes_is_a_question():
+    """The program takes stock from one depot and adds it to another, in two idempotent calls to Redis."""
+    suspects = suspects_in("retry-completes", matters=["*"], ignore=["log:requests", "stats:*"])
+    assert verdict_of(suspects) == "unknown"
+    assert {(each.request, each.symptom.kind) for each in suspects} == {("POST /transfers", "needs a retry")}
+
+
 def suspects_in(name, **answers):
     instances = judged_instances(name, **answers)
     assert sum(len(judgements) for _reference, judgements in instances) >= 5

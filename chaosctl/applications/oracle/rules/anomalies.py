@@ -36,6 +36,7 @@ SymptomKind = Literal[
     "repeats a part",
     # The rest may be intended, so the user is asked.
     "undone",
+    "needs a retry",  # A failed request was partially committed until the client sent it again.
     "claims work",  # The answer looks like a success, but nothing has changed.
     "succeeds twice",
 ]

@@ -193,6 +193,28 @@ def repeat_is_whole(analysis: TrialAnalysis) -> TrialAnomaly | None:
     return None
 
 
+NEEDS_RETRY = AnomalyType(
+    "needs a retry",
+    "{request} failed, and stayed partially committed until its client retried: {difference}",
+    question="Does every client retry until it succeeds?",
+)
+
+
+def failure_is_atomic(analysis: TrialAnalysis) -> TrialAnomaly | None:
+    """A failed request leaves all of its work or none, even if a retry would complete it.
+
+    We cannot know whether real clients retry, so the user is asked. A worker or a periodic job may complete the work
+    without any client, and a call to an external service cannot be atomic, so neither gives a question.
+    """
+    first_attempt = analysis.before_retry()
+    if first_attempt is None or first_attempt.closest is None or analysis.request.is_async or analysis.warm_up.polls:
+        return None
+    has_changed_own_data = any(row.store in ("table", "redis") for row in first_attempt.actual)
+    if has_changed_own_data and first_attempt.closest.wrong.changes:
+        return _wrong_rows(NEEDS_RETRY, first_attempt.closest, first_attempt)
+    return None
+
+
 CLAIMS_WORK = AnomalyType(
     "claims work",
     "{sent}: it got {statuses}, and changed nothing that is known to matter.",

@@ -40,7 +40,7 @@ def _about_own_work(trial: Trial) -> list[Invariant]:
             race_invariants.no_valid_request_refused,
             race_invariants.at_most_one_winner,
         ]
-    return [*in_order, invariants.success_implies_work]
+    return [*in_order, invariants.success_implies_work, invariants.failure_is_atomic]
 
 
 def _first_of(overlapping: list[Invariant]) -> Invariant:
