@@ -84,7 +84,8 @@ def trouble_answer(document: SweepDocument, folder: Path) -> str:
     if document["failed"]:
         return _failed_answer(document, folder, f"{document['failed']:,} of {total} failed")
     if document["is_interrupted"]:
-        return f"The search was interrupted. {_undecided_damage(document, folder) or 'No run had failed until then.'}"
+        so_far = _undecided_damage(document, folder) or f"Of the {total} until then, none failed."
+        return f"The search was interrupted. {so_far}"
     if document["unknown_reasons"]:
         return " ".join([f"{document['unknown_reasons'][0]}.", *map(_example, document["unknown"][:1])])
     if document["exit_code"] != ExitCode.PASSED:

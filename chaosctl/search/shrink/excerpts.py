@@ -26,7 +26,7 @@ from chaosctl.search.shrink.single_messages import script_of, without_load
 from chaosctl.support.units import NS_PER_S, to_ns
 
 
-class Timeline:
+class StormTimeline:
     """The faults and requests of a run, each with the time at which it happened."""
 
     def __init__(self, run: SimulatedRun) -> None:

@@ -30,7 +30,7 @@ from chaosctl.faults.node_faults import Crash
 from chaosctl.runner.plan import make_plan
 from chaosctl.runner.subjects import subject_of
 from chaosctl.search.shrink import edits
-from chaosctl.search.shrink.excerpts import Timeline
+from chaosctl.search.shrink.excerpts import StormTimeline
 from chaosctl.search.shrink.reduction import SCRIPT_PATH, Reduction, with_value
 from chaosctl.search.shrink.result import WORK_PER_S
 from chaosctl.search.shrink.shrinker import Shrinker, SimulatedRun
@@ -213,7 +213,7 @@ def _restage(shrinker: Shrinker) -> None:
 
 def _excerpts(shrinker: Shrinker) -> Iterator[Experiment]:
     """Yield runs that begin with the faults and requests before the first or the last evidence, the smallest first."""
-    timeline = Timeline(shrinker.best)
+    timeline = StormTimeline(shrinker.best)
     ends_s = sorted({shrinker.evidence_times_s()[0], _last_evidence_s(shrinker)})
     excerpts = []
     for size, end_s in product(EXCERPT_SIZES, ends_s):

@@ -117,7 +117,7 @@ def test_changes_are_listed_only_on_request(shrunk: ShrinkResult, tmp_path: Path
 @pytest.mark.parametrize("budget", [Budget(work=1), Budget(runs=4)], ids=["work", "runs"])
 def test_spent_budget_leaves_the_smallest_run_so_far_and_says_so(budget: Budget, tmp_path: Path) -> None:
     document = save(shrink(load_planted(), PLANTED_SEED, budget), tmp_path)
-    assert document["runs"] <= 5
+    assert document["runs"] <= 6  # Each stage may begin one run.
     assert "atomic-commit" in document["violates"]
     assert shrink_screen(document, None).commands[-1].text.startswith("chaosctl shrink ")
 
