@@ -1,6 +1,7 @@
 """Decides when a search stops, although trials of its plan are left.
 
-It stops at the limits that the user has set, and if no instance of the application keeps working.
+It stops at the limits that the user has set, if no instance of the application keeps working, and if it takes long
+although a confirmed bug has decided its verdict.
 """
 
 import time
@@ -8,6 +9,9 @@ import time
 from chaosctl.applications.search.pool import WorkerPool
 from chaosctl.applications.search.worker import Duty
 from chaosctl.search.explore import ExploreOptions
+
+MAX_MINUTES_WITH_BUG = 4
+"""Without `--time`, a search that has confirmed a bug begins no trial after this, so that it ends in about five."""
 
 OVERTIME_S = 60
 """A trial that still runs this long after `--time` is given up."""
@@ -19,6 +23,7 @@ class StopRule:
     def __init__(self, options: ExploreOptions, pool: WorkerPool) -> None:
         self._options = options
         self._pool = pool
+        self._start_s = time.monotonic()
         self._first_trial_s: float | None = None
 
     def note_trial_begun(self) -> None:
@@ -33,7 +38,13 @@ class StopRule:
             return "--time was reached"
         if self._pool.has_given_up(Duty.PLAN) and not self._pool.active(Duty.PLAN):
             return f"{len(self._pool.failed(Duty.PLAN))} instances of the application failed"
+        is_long = time.monotonic() - self._start_s >= MAX_MINUTES_WITH_BUG * 60
+        if is_long and self._options.seconds is None and self._has_confirmed_bug():
+            return f"a bug was confirmed, and {MAX_MINUTES_WITH_BUG} min had elapsed"
         return ""
+
+    def _has_confirmed_bug(self) -> bool:
+        return any(done.suspect and not done.suspect.symptom.doubt for _, done in self._pool.results(Duty.REPEAT))
 
     def must_end_running_trials(self) -> bool:
         return self._is_time_over(grace_s=OVERTIME_S)

@@ -231,3 +231,13 @@ def test_a_trial_that_never_ends_does_not_outlast_the_time(monkeypatch):
     machine.failure_rate = 0
     run_search(machine, disk, workers=1, seconds=0)
     assert disk.record.why_stopped == "--time was reached"
+
+
+@pytest.mark.parametrize(("seconds", "is_whole"), [(None, False), (3600, True)])
+def test_a_long_search_ends_after_a_confirmed_bug_unless_it_was_given_time(seconds, is_whole, monkeypatch):
+    monkeypatch.setattr(stop_rule, "MAX_MINUTES_WITH_BUG", 0)
+    machine, disk = FakeMachine(0), FakeDisk()
+    machine.failure_rate, machine.wreck_rate, machine.sharing_trial = 0, 0, ""
+    run_search(machine, disk, workers=2, seconds=seconds)
+    assert counted(machine, disk, repeats=True)
+    assert (len(counted(machine, disk)) == len(PLAN)) == is_whole
