@@ -40,6 +40,9 @@ NOT_RUN = {
     "make bench ONLY=etcd": "runs real etcd for seven minutes",
     'pip install "chaosctl[fuse] @ git+https://github.com/OWNER/chaosctl"': INSTALLS,
     "pip install mfusepy": INSTALLS,
+    "python -m venv .venv": INSTALLS,
+    "pip install .": INSTALLS,
+    "make setup servers": INSTALLS,
     "pytest --chaos chaos/": "takes long; test_pytest_plugin.py runs the plugin on small files",
 }
 """Commands that no test runs from the page, each with the reason."""

@@ -57,8 +57,9 @@ when = { from = "api", to = "store", message = "%s" }
 )
 def test_an_assertion_after_a_retry_blames_only_what_the_fault_has_caused(habit, message, verdict):
     require("redis")
+    accept = '[expect.accept]\n"POST /*, needs a retry: seen:{id}" = "Only the assertion is under test."\n'
     Path("wallet.toml").write_text(
-        with_program(Path(__file__).with_name("planted_wallet.py"), WALLET % (habit, message))
+        with_program(Path(__file__).with_name("planted_wallet.py"), WALLET % (habit, message)) + accept
     )
     result = api.run("wallet.toml")
     assert (result.verdict, "The scenario fails" in result.why) == (verdict, verdict == "fail"), result
