@@ -150,7 +150,7 @@ def test_a_threshold_of_a_service_is_judged_once_a_move_gives_it_a_fault():
         player.post("finish")
         code, report = player.result()
     assert code in (1, 4)  # A busy machine leaves it undecided.
-    assert "✗ failover-time <= 0.001s" in report, report
+    assert re.search(r"[✗?] failover-time <= 0.001s +≥? ?\d", report), report
 
 
 def test_without_a_name_each_challenge_is_listed():
