@@ -118,8 +118,6 @@ class Files:
         """Yield a time, an occurrence and a regular expression for each line that the faults must have."""
         starts = [row for row in self.faults if row["phase"] == "applied"]
         ends = {row["occurrence"]: row for row in self.faults if row["phase"] == "healed"}
-        if not starts and not any(self.milestone_patterns()):
-            yield 0, None, "fault"
         for start in starts:
             occurrence, kind = start["occurrence"], start["kind"]
             end = ends[occurrence]

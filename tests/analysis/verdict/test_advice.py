@@ -84,7 +84,6 @@ PROVOCATIONS = {
     "fault during start-up": (RAFT, "duration=300ms", "workload.rate=100", with_faults(CRASH | {"at": "30ms"})),
     "short settle": ("eventual/partition", "settle=1ms", "grace=1ms", "duration=1200ms", ACCEPTS_CONFLICTS),
     "lossy network": (experiment_with("outbox"), "duration=150ms", "grace=100ms", "seed=1", *LOSSY),
-    "check that does not fit": (STORE, 'expect.checks=["no-lost-update"]'),
     "late trigger": (BANK, with_faults(CRASH | {"when": {"message": "commit", "nth": 900}, "restart_after": "50ms"})),
     "rare loss": (STORE, with_faults(LOSS | {"probability": 1e-9})),
     "slow worker": (WORKERS, "system.options.task_time=20ms", "workload.rate=150"),
