@@ -134,7 +134,8 @@ LOSS = ("fail: durability", "fail: set-full")
         ("truncate", "exits", "pass"),
         ("remove", "ignores", LOSS),
         ("flip", "refuses", "pass"),
-        ("flip", "spreads", "fail: progress: n1, n3 remained unavailable"),
+        # One healthy node may have shown its recovery just before the damage spreads.
+        ("flip", "spreads", ("fail: progress: n1", "fail: progress: n3")),
     ],
 )
 def test_only_a_damaged_node_may_stay_down_and_none_may_be_wrong(how, behaviour, verdict):
