@@ -4,6 +4,8 @@ import pytest
 
 from chaosctl.analysis.facts.drains import drains_of, refused_connection_count
 from chaosctl.analysis.facts.node_lifetimes import own_exits
+from chaosctl.analysis.verdict.thresholds import judge_thresholds
+from chaosctl.experiment.model import Threshold
 from chaosctl.reports.details.limits import untested
 from chaosctl.runner.runtimes.cpu_probe import CpuSpeed
 from chaosctl.search.baselines.real import measure
@@ -54,9 +56,20 @@ def test_a_node_need_not_drain_while_its_peer_stops(event):
     assert stopped(3).event(1000, "n2", event, "runner").metric("dropped-requests") is None
 
 
-def test_a_baseline_keeps_the_dropped_requests():
-    losses = measure(stopped(3, [20]).recording, seed=1, cpu=CpuSpeed(100, 2, 1), fsync_s=0).losses
-    assert [loss.value for loss in losses if loss.key.metric == "dropped-requests"] == [2]
+@pytest.mark.parametrize(
+    ("delay_at_ms", "dropped_if_idle", "result"),
+    [(0, 2, "fail"), (700, 0, "unknown"), (2000, 0, "unknown"), (3500, 2, "fail")],
+)
+def test_a_busy_machine_excuses_only_the_shutdown_that_it_has_disturbed(delay_at_ms, dropped_if_idle, result):
+    delay = {"process": "n1", "delay_ns": 200 * MS, "timeout_ns": 20 * MS, "delays": [(delay_at_ms * MS, 200 * MS)]}
+    run = stopped(3, [20]).event(9000, "runner", "machine_busy", "runner", **delay)
+
+    [judged] = judge_thresholds([Threshold(metric="dropped-requests", max=0)], run.metrics(), run.recording)
+    assert judged.result == result
+
+    losses = measure(run.recording, seed=1, cpu=CpuSpeed(100, 2, 1), fsync_s=0).losses
+    [loss] = [loss for loss in losses if loss.key.metric == "dropped-requests"]
+    assert (loss.value, loss.if_idle) == (2, dropped_if_idle)
 
 
 def test_a_slow_graceful_shutdown_is_no_exit_of_the_nodes_own():

@@ -22,6 +22,7 @@ class Drain(NamedTuple):
 
     node: str
     start_ns: int
+    exit_ns: int
     is_watched: bool
     """Whether chaosctl could see the requests that the program was working on."""
     dropped_count: int
@@ -56,7 +57,7 @@ def drains_of(recording: Recording) -> list[Drain]:
         others = (other for other in stops if other.node != stop.node)
         is_alone = not any(other.time < end_ns(stop) and stop.time < end_ns(other) for other in others)
         if is_alone and end_ns(stop) != END_OF_TIME:
-            drains.append(_drain(recording, stop))
+            drains.append(_drain(recording, stop, end_ns(stop)))
     return drains
 
 
@@ -72,7 +73,7 @@ def refused_connection_count(recording: Recording, drain: Drain) -> int:
     return sum(map(is_refused, workload_calls(recording)))
 
 
-def _drain(recording: Recording, stop: StopRequested) -> Drain:
+def _drain(recording: Recording, stop: StopRequested, exit_ns: int) -> Drain:
     def is_of_stop(event: RequestsInFlight | RequestFinished | RequestDropped) -> bool:
         return (event.node, event.incarnation) == (stop.node, stop.incarnation)
 
@@ -83,6 +84,7 @@ def _drain(recording: Recording, stop: StopRequested) -> Drain:
     return Drain(
         stop.node,
         stop.time,
+        exit_ns,
         is_watched=bool(signals),
         dropped_count=dropped_count,
         finished_after_ns=[response.after_ns for response in responses if response.after_ns > 0],

@@ -20,7 +20,6 @@ class DroppedRequests:
     better: ClassVar[Direction] = "lower"
     dimensions: ClassVar[tuple[Dimension, ...]] = ("node",)
     needs = (SERVICE, CLIENTS, FAULT)
-    counts_violations = True
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the total, and the count of each node. The samples are the requests in flight."""

@@ -15,6 +15,7 @@ stands for 0.79 to 0.83. The metric's `unit` and `better` say how such times tra
 from math import ceil, inf
 from typing import NamedTuple, cast
 
+from chaosctl.analysis.facts.drains import drains_of
 from chaosctl.analysis.facts.phases import ALL, PhaseName
 from chaosctl.analysis.metrics.clients import LatencyPercentile, latency_percentile_ms
 from chaosctl.analysis.metrics.demand import Slice, demand_of
@@ -81,9 +82,24 @@ def idle_range(metric: Metric, measured: MeasuredValue, recording: Recording) ->
             # If 90 samples remain after a tenth was touched, there may have been 100, so the count may be off by 10.
             touched = _extrapolated(measured.samples, too_bad.share) - measured.samples
             low, high = value - touched, value + touched
+        case "requests", "lower":
+            low, high = dropped_if_idle(recording, measured.node), value
         case _, "lower":  # A cost, such as elections. A delay can cause any number of elections, or hide one.
             high = _extrapolated(value, too_good.share) + len(_too_good_spans(recording))
     return max(0, low), high
+
+
+def dropped_if_idle(recording: Recording, node: str = "") -> int:
+    """Return how many requests were dropped by the shutdowns, of one node or all, that no delay has disturbed.
+
+    A delay lets timeouts and leases expire, so even a program that drains may then answer with an error, or too late.
+    """
+    spans = disturbed_spans(delays_of(recording))
+    return sum(
+        drain.dropped_count
+        for drain in drains_of(recording)
+        if node in ("", drain.node) and not overlapping_spans(spans, (drain.start_ns, drain.exit_ns))
+    )
 
 
 def _duration_range(

@@ -19,6 +19,7 @@ from chaosctl.analysis.metrics.downtime import downtime_of
 from chaosctl.analysis.metrics.latencies import Latencies
 from chaosctl.analysis.metrics.outages import outages_of
 from chaosctl.analysis.verdict.busy_machine import delays_of, describe_disturbance, disturbed_spans
+from chaosctl.analysis.verdict.idle_machine_bounds import dropped_if_idle
 from chaosctl.recording.recording import Recording
 from chaosctl.recording.spans import Span, intersect_spans, merge_spans, overlapping_spans, total_length_ns
 from chaosctl.runner.runtimes.cpu_probe import CpuSpeed
@@ -151,7 +152,7 @@ def _dropped(recording: Recording) -> Iterator[ClientLoss]:
     """Yield the dropped requests, which are too few to show in availability. A stop that caught none has lost none."""
     if drains := [drain for drain in drains_of(recording) if drain.is_watched]:
         count = sum(drain.dropped_count for drain in drains)
-        yield ClientLoss(key=LossKey("dropped-requests"), value=count, if_idle=count)
+        yield ClientLoss(key=LossKey("dropped-requests"), value=count, if_idle=dropped_if_idle(recording))
 
 
 def _latencies(recording: Recording, machine_spans: list[Span]) -> Iterator[ClientLoss]:
