@@ -120,7 +120,7 @@ def _exception_clause(run: StoredRun) -> str:
 
 def _sentence(recording: Recording, clause: str) -> str:
     first_word = clause.partition(" ")[0]
-    if clause.startswith(recording.info.nodes) or "." in first_word:  # The name of a node or a file keeps its case.
+    if clause.startswith(("chaosctl", *recording.info.nodes)) or "." in first_word:  # A name keeps its case.
         return f"{clause}."
     return f"{clause[:1].upper()}{clause[1:]}."
 
