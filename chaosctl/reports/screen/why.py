@@ -41,7 +41,7 @@ from chaosctl.support.text import printable
 
 MISSING_FSYNC: dict[Reversion, str] = {
     "renamed-back": 'undid the rename of "{old_name}" to "{file}" at {node}: the directory needs an fsync after it',
-    "emptied": 'left "{file}" at {node} empty: its content needs an fsync before a rename',
+    "emptied": 'left "{file}" at {node} empty: its content needs an fsync',
     "restored": 'restored the old "{file}" at {node}: the directory needs an fsync after a removal',
     "removed": 'removed "{file}" at {node}: a new file and its directory both need an fsync',
 }
