@@ -186,9 +186,9 @@ def _type_never_sent(recording: Recording, fault: Fault) -> str:
 
 
 def _why_nothing_to_lose(recording: Recording, history: _FaultHistory) -> str:
-    """Return why a power cut that the user wrote was no more than a crash, or "" in any other case."""
+    """Return why a power cut or a wipe that the user wrote was no more than a crash, or "" in any other case."""
     fault = history.fault
-    if not isinstance(fault, Crash) or fault.disk != POWER_CUT or fault.adaptive:
+    if not isinstance(fault, Crash) or fault.disk not in (POWER_CUT, "wipe") or fault.adaptive:
         return ""
     return next((event.why for event in events_of(recording, NotTried) if event.fault == history.name), "")
 

@@ -96,18 +96,13 @@ class StepFitter:
 
     def _replace_useless_power_cut(self, fault: FaultTable) -> FaultTable:
         """Return the fault, or a plain crash in place of an adaptive power cut that cannot lose any data."""
-        if not isinstance(fault, Crash) or fault.disk != POWER_CUT:
+        if not (isinstance(fault, Crash) and fault.disk == POWER_CUT and fault.adaptive):
             return fault
-        if not fault.adaptive and fault.when and fault.when.failpoint:  # It waits until the program uses {data}.
-            return fault
-        folders = map(self._members.data_directory, self._members.names)
         if self._why_no_power_cut:
             self._journal.event(NotTried, fault=fault.name or "", why=self._why_no_power_cut)
-        elif not any(any(folder.iterdir()) for folder in folders):
+        elif not any(map(self._members.has_files, self._members.names)):
             self._journal.event(NotTried, fault=fault.name or "", why="no node has stored anything in {data}")
         else:
-            return fault
-        if not fault.adaptive:  # The user wrote it, so it keeps its name, and the verdict says that it had no effect.
             return fault
         # The crash needs a name of its own, because the report lists the power cut as not tried.
         return fault.model_copy(update={"name": f"crash-for-{fault.name}", "disk": "keep"})

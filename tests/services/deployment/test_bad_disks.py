@@ -168,6 +168,20 @@ def test_a_crash_that_damages_nothing_gives_no_pass(faults, words):
     assert words in text
 
 
+@pytest.mark.thorough
+@pytest.mark.processes
+@pytest.mark.rows(ci=1)
+@pytest.mark.parametrize("waits_for_recovery", [False, True])
+@pytest.mark.parametrize("how", ["lose-unsynced", "wipe"])
+def test_losing_an_empty_disk_gives_no_pass(how, waits_for_recovery):
+    plan("exits", damage(how, '"n1"'), nodes=1, keys=f"wait_for_recovery = {json.dumps(waits_for_recovery)}")
+    elsewhere = Path("a/b/data").absolute()
+    elsewhere.mkdir(parents=True)
+    start = f'system.service.start=[{STORE}, "{{listen:80}}", {json.dumps(str(elsewhere))}, "exits"]'
+    outside = load_plan(Path("store.toml"), seed=1, overrides=[start], simulate=False)
+    assert outcome(outside).startswith('unknown: Fault "crash" could lose no data')
+
+
 @pytest.mark.rows(quick=2)
 @pytest.mark.parametrize(
     ("nodes", "faults", "words"),
