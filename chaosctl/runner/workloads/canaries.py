@@ -63,7 +63,7 @@ class Canaries:
     """Chooses the canary keys of one run.
 
     Attributes:
-        keys: The canary keys with an acknowledged write, oldest first. No other one can show a loss.
+        keys: The canary keys with an acknowledged write, oldest first.
         outlook: None until the load begins. Operations from before, such as a preflight, get no canaries.
         used_up_ns: When a write near a change first got no canary because of the limit, or None.
 
@@ -197,15 +197,17 @@ class Canaries:
         """Return the keys for `count` writes just before a fault, or fewer at the limit.
 
         Some bugs lose only an overwrite. So every second write goes to an old key, if one has been read back.
+        Each key is read back even if the fault interrupts its write: that may damage the old value, or lose a new one
+        that a read has already seen.
         """
         old_keys = [key for key in self.keys if key not in self._unread and key not in self._samples]
         keys = []
         for number in range(count):
             if number % 2 and old_keys:
                 keys.append(old_keys.pop())
-                self._unread[keys[-1]] = None  # A write that the fault interrupts may damage the old value.
             elif (key := self._take_key()) is not None:
                 keys.append(key)
+        self._unread |= dict.fromkeys(keys)
         return keys
 
     def take_unread(self) -> list[int]:

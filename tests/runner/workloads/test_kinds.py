@@ -403,6 +403,13 @@ def test_each_overwrite_that_a_crash_point_may_interrupt_is_read_back():
     assert overwritten <= {read.value[0] for read in workload.read_back()}
 
 
+def test_the_last_writes_before_a_fault_are_read_back_even_without_an_acknowledgement():
+    """A read may have seen one of them, so a crash must not lose it."""
+    workload = KeyValueWorkload(KeyValueOptions(), NODES, {})
+    keys = {write.value[0] for write in workload.last_writes(4, Random(1))}
+    assert keys == {read.value[0] for read in workload.read_back()}
+
+
 @pytest.mark.parametrize("longest", [1, 4, 100])
 def test_each_key_is_read_back_in_a_transaction_no_longer_than_those_of_the_load(longest):
     workload = TxnListAppend(TxnOptions(keys=7, longest=longest), NODES, {})
