@@ -108,7 +108,8 @@ def not_tried(recording: Recording) -> dict[str, str]:
         reasons["large values"] = 'if the service stores text, set workload.options.value_size = "8KiB"'
     if steps := events_of(recording, StepEnded):
         why = "clients held it back to build a backlog"
-        reasons = {f"{operation} during faults": why for operation in steps[0].held_back} | reasons
+        always_held = [each for each in steps[0].held_back if all(each in step.held_back for step in steps)]
+        reasons = {f"{operation} during faults": why for operation in always_held} | reasons
     return reasons
 
 

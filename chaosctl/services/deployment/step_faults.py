@@ -97,6 +97,7 @@ class StepFaults:
         planned = await self._apply_until_it_may_end(fault)
         if isinstance(fault, Disk) and fault.adaptive and not self._schedule.has_effect(planned):
             self._journal.event(NotTried, fault=planned.name, why="chaosctl saw no fsync by its target meanwhile")
+        await self._load.release_during(fault)
         self._schedule.end(planned)
 
     async def _run_until_others_serve(self, fault: FaultTable) -> None:
@@ -107,6 +108,7 @@ class StepFaults:
         if isinstance(fault, Pause):
             await self._load.spare_paused_nodes(fault)
         await self._wait_until_it_may_end(fault, elapsed_ns=self._clock.now_ns() - start_ns)
+        await self._load.release_during(fault)
         self._schedule.end(planned)
 
     async def _run_until_it_ends_itself(self, fault: FaultTable) -> None:

@@ -17,6 +17,7 @@ import pytest
 import trio
 
 from chaosctl.cli.running import run_one
+from chaosctl.reports.details.limits import not_tried
 from chaosctl.runner.planning import load_plan
 from chaosctl.support.errors import MissingRequirement, RunError
 from chaosctl.support.units import NS_PER_S
@@ -83,6 +84,19 @@ def test_the_example_store_goes_on_after_a_torn_append(tmp_path):
     second = open_copy(file)
     with second.log:
         assert (second.get("a")[1], second.get("b")[1]) == ("kept", "new")
+
+
+@pytest.mark.conformance
+def test_a_partition_finds_a_lock_first_held_and_then_free(run_example):
+    partition = '{ kind = "partition", groups = [["n1"], ["rest"]], adaptive = true, at = "1s", duration = "2500ms" }'
+    overrides = ["wait_for_recovery=true", "duration=5s", "workload.timeout=3s", f"faults=[{partition}]"]
+    recording = run_example("failover/lock.toml", *overrides).recording
+
+    start_ns, end_ns = (row.time for row in recording.faults)
+    releases = [row.time for row in recording.operations if row.f == "release" and row.type == "invoke"]
+    first_ns = min(time_ns for time_ns in releases if time_ns > start_ns)
+    assert start_ns + 2 * NS_PER_S < first_ns < end_ns
+    assert "release during faults" not in not_tried(recording)
 
 
 @pytest.mark.conformance
