@@ -87,7 +87,11 @@ def compare(
     ] = None,
     metrics: Annotated[
         list[str] | None,
-        typer.Option("--metric", metavar="NAME", help="Show this metric, also by phase, side and region."),
+        typer.Option(
+            "--metric",
+            metavar="NAME",
+            help="Show this metric, also during faults, and for each side or region in which the variants differ.",
+        ),
     ] = None,
     dask: Dask = None,
     overrides: Overrides = None,

@@ -92,7 +92,8 @@ def _shared_availability(document: CompareDocument) -> list[str]:
     for row in document["metrics"]:
         if (row["metric"], row["phase"]) == ("availability", ALL) and not row["slice"] and all(row["values"]):
             lowest = min(_median(row, column) for column in range(len(row["values"])))
-            return [f"With each variant, about {value_text(lowest, 'share')} of the requests succeeded."]
+            opening = "With each variant, about" if len(row["values"]) > 1 else "About"
+            return [f"{opening} {value_text(lowest, 'share')} of the requests succeeded."]
     return []
 
 

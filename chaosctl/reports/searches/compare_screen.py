@@ -232,7 +232,8 @@ def main_rows(document: CompareDocument, told: Sequence[Contrast] = ()) -> list[
     if "availability" in totals:  # It tells what clients got, even if that is the same for all variants.
         rows.append(totals["availability"])
     if named:
-        rows += filter(_differs, _parts_of_named_metrics(document))
+        # The whole run would hide an outage that all variants share, so the faults get a row even if it is equal.
+        rows += [row for row in _parts_of_named_metrics(document) if _differs(row) or _is_total_of_faults(row)]
     else:
         usual = (*TABLE_METRICS, *document["highlight"], "messages-per-operation")
         rows += filter(_differs, (totals[name] for name in usual if name in totals))
@@ -249,6 +250,10 @@ def _parts_of_named_metrics(document: CompareDocument) -> list[ComparedMetric]:
     # The downtime during faults only repeats that of the whole run, with other bounds.
     rows = [row for row in named if is_shown_on_request(row) and (row["slice"] or row["metric"] != "downtime")]
     return sorted(rows, key=lambda row: (not row["slice"], row["phase"] != ALL, row["phase"] != FAULTS))
+
+
+def _is_total_of_faults(row: ComparedMetric) -> bool:
+    return row["phase"] == FAULTS and not row["slice"]
 
 
 def _cells(row: ComparedMetric, document: CompareDocument) -> list[str]:

@@ -118,6 +118,12 @@ def test_a_named_metric_has_a_row_even_if_it_is_equal_and_other_equal_ones_have_
     assert screen_of(column, column, named=["leader-changes"]).table.rows[1:] == [["leader-changes", "3", "3"]]
 
 
+def test_a_named_metric_shows_an_outage_that_all_variants_share():
+    column = column_of(availability__all=0.7, availability__faults=0.08)
+    table = screen_of(column, column, named=["availability"]).table
+    assert [row[1:] for row in table.rows] == [["70 %", "70 %"], ["8 %", "8 %"]]
+
+
 def test_a_rare_loss_is_not_hidden_by_the_median():
     rare = [*column_of(9, lost_writes__all=0), make_result(9, "fail", lost_writes__all=5)]
     screen = screen_of(column_of(lost_writes__all=0), rare)
