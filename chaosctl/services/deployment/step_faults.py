@@ -107,6 +107,7 @@ class StepFaults:
         start_ns = self._clock.now_ns()
         if isinstance(fault, Pause):
             await self._load.spare_paused_nodes(fault)
+        await self._load.write_and_read_across(fault)
         await self._wait_until_it_may_end(fault, elapsed_ns=self._clock.now_ns() - start_ns)
         await self._load.release_during(fault)
         self._schedule.end(planned)
@@ -117,6 +118,7 @@ class StepFaults:
             await self._load.spare_paused_nodes(fault)
         elif isinstance(fault, Operator):
             await self._load.write_during_action(planned)
+        await self._load.write_and_read_across(fault)
         await self._load.send_during_fault(planned)
         await self._clock.wait_while(self._schedule.is_busy)
 

@@ -74,6 +74,18 @@ def test_a_partition_loses_writes_that_no_majority_has(run_example):
     assert verdict.checks["linearizable"].result == "fail"
 
 
+@pytest.mark.conformance
+def test_a_value_must_cross_an_adaptive_partition_even_at_a_low_rate(run_example):
+    partition = '{ kind = "partition", groups = [["n1"], ["rest"]], adaptive = true, at = "1s", duration = "6s" }'
+    overrides = ["wait_for_recovery=true", "duration=8s", "workload.timeout=3s", f"faults=[{partition}]"]
+    recording = run_example("kvd/kvd.toml", *overrides, "workload.rate=0.1").recording
+
+    start_ns, end_ns = (row.time for row in recording.faults)
+    successes = [row for row in recording.operations if row.type == "ok" and start_ns < row.time < end_ns]
+    keys_written_at_n1 = {row.value[0] for row in successes if (row.f, row.node) == ("write", "n1")}
+    assert keys_written_at_n1 & {row.value[0] for row in successes if (row.f, row.node) == ("read", "n2")}
+
+
 def test_the_example_store_goes_on_after_a_torn_append(tmp_path):
     open_copy = runpy.run_path(str(KVD / "kvd.py"))["Copy"]
     file = tmp_path / "log.jsonl"
