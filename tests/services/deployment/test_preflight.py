@@ -33,7 +33,7 @@ def test_a_read_must_return_what_its_workload_reads(workload, argument, shape):
 
     async def answer(invocation):
         expectations[invocation.f] = invocation.extra["preflight"]
-        return Operation(index=0, time=0, process=0, type="ok", f=invocation.f)
+        return Operation(index=0, time=0, process=0, type="ok", f=invocation.f, value=[0])
 
     async def run_preflight():
         await WorkloadPreflight(plan.experiment.system, plan.workload, Mock(complete=answer), Random(1)).run()

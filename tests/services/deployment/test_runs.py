@@ -5,6 +5,7 @@ values in JSON and always answers 200, so its experiment must say how to read th
 """
 
 import json
+import re
 import runpy
 import shutil
 import socket
@@ -241,6 +242,32 @@ def test_a_misread_answer_is_an_error_in_the_file(run_example, tmp_path, monkeyp
     (tmp_path / "store.toml").write_text(WRAPPING_EXPERIMENT)
     with pytest.raises(RunError, match=message):
         run_example(tmp_path / "store.toml", f"system.service.operations.{operation}")
+
+
+ORDER_BOOK = """
+import http.server, json, sys
+orders = []
+class Book(http.server.BaseHTTPRequestHandler):
+    def do_GET(self):
+        if self.path != "/":
+            orders.append({"id": 500 + len(orders), "paid": False, "ref": self.path[1:]})
+        self.send_response(200)
+        self.end_headers()
+        self.wfile.write(json.dumps({"orders": orders}).encode())
+http.server.HTTPServer(("", int(sys.argv[1])), Book).serve_forever()
+"""
+
+
+@pytest.mark.rows(ci=1)
+@pytest.mark.thorough
+@pytest.mark.parametrize("path", ["orders", "orders.*.id", "orders.*.paid", "$.orders[*].ref"])
+def test_a_list_without_the_added_element_is_an_error_in_the_file(run_example, tmp_path, path):
+    (tmp_path / "store.py").write_text(ORDER_BOOK)
+    (tmp_path / "store.toml").write_text(WRAPPING_EXPERIMENT)
+    operations = f'{{ add = {{ get = "/{{element}}" }}, read = {{ get = "/", extract = "{path}" }} }}'
+    overrides = ['workload={ kind = "g-set", timeout = "10s" }', f"system.service.operations={operations}"]
+    with pytest.raises(RunError, match=re.escape('extract = "orders.*.ref"')):
+        run_example(tmp_path / "store.toml", *overrides)
 
 
 @pytest.mark.conformance

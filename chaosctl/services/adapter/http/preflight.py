@@ -31,7 +31,7 @@ class Expectation(msgspec.Struct, frozen=True):
 
     shape: Shape
     written: list[object] = []
-    """The values that the preflight has written so far. If there are any, the operation must return one of them."""
+    """The values that the preflight has written so far. If there are any, the result must be or contain one of them."""
     after: str = ""
     """The name of an earlier operation whose value must be there by now, if any."""
 
@@ -41,11 +41,16 @@ class Expectation(msgspec.Struct, frozen=True):
         return not self.after
 
     def __str__(self) -> str:
-        return f"the written value {self.written[-1]}" if self.written else self.shape
+        if not self.written:
+            return self.shape
+        value = f"the written value {self.written[-1]}"
+        return f"a list with {value}" if self.shape == "a list" else value
 
     def fits(self, value: object) -> bool:
         """Return whether a value is as expected."""
         if self.written:
+            if self.shape == "a list":
+                return isinstance(value, list) and any(_is_number(item) and item in self.written for item in value)
             if isinstance(value, str) and value_named_by(value) in self.written:
                 return True  # If its padding is damaged, the file is still right, and the checks blame the service.
             return not isinstance(value, bool) and value in self.written  # In Python, True equals 1.
@@ -59,7 +64,8 @@ class Expectation(msgspec.Struct, frozen=True):
 
     def check(self, value: object, exchange: Exchange) -> None:
         """Raise RequestMismatch unless the value of an exchange fits. None means that the service has no value."""
-        if self.fits(value) or (value is None and self.may_be_missing):
+        is_missing = value is None or (value == [] and self.shape == "a list")
+        if self.fits(value) or (is_missing and self.may_be_missing):
             return
         path = exchange.request.extract
         place = f'at "{path}"' if path else "as the whole response"

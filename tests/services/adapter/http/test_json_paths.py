@@ -33,6 +33,13 @@ def test_a_query_takes_all_matches_and_no_missing_list_for_an_empty_one(path, id
     assert ids_or_count_at(DOCUMENT, path) == ids
 
 
+@pytest.mark.parametrize(
+    ("items", "value"), [([], []), ([{"id": "NQ=="}, {"id": 6}], [5, 6]), ([{"id": 6}, {"n": 7}], ABSENT), (6, ABSENT)]
+)
+def test_a_star_selects_a_field_of_each_item_or_nothing(items, value):
+    assert value_at({"items": items}, "items.*.id|base64") == value
+
+
 @pytest.mark.parametrize("key", ["app.value", "$[", "$", "", "a|b", "订.单", "'.", "'.\"", ".\\", '.\\"', ".\\'\""])
 def test_the_suggested_path_finds_the_value_at_any_key(key):
     document = {key: [5]}
