@@ -149,6 +149,10 @@ class Commutative(Workload):
             raise ValueError(f"a read_ok whose `{self.read_field}` is {quoted}")
         return Outcome("ok", value)
 
+    def outcome_of_missing_key(self, invocation: Invocation) -> Outcome | None:
+        """Record a read of 0 or of no elements, so that a service which has forgotten everything fails its checks."""
+        return Outcome("ok", self.read_type()) if invocation.f == "read" else None
+
     def final(self) -> list[Invocation]:
         return [Invocation("read", node=node, final=True) for node in self.nodes]
 
@@ -175,12 +179,12 @@ class Broadcast(Commutative):
 
 
 class GCounter(Commutative):
-    """Clients `add` 0 to 4 to one counter, and `read` it."""
+    """Clients `add` 1 to 4 to one counter, and `read` it."""
 
     update_field = "delta"
     read_type = int
     ambiguous = frozenset({"add"})  # A sum does not show which of the unanswered adds it includes.
-    min_delta: ClassVar[int] = 0
+    min_delta: ClassVar[int] = 1  # Maelstrom also adds 0, which tests nothing, and which real services may reject.
     max_delta: ClassVar[int] = 4
 
     def next_update(self, random: Random) -> int:

@@ -20,7 +20,15 @@ from chaosctl.runner.workloads.canaries import FaultOutlook
 from chaosctl.runner.workloads.consensus import Consensus, Leadership
 from chaosctl.runner.workloads.kafka import KafkaWorkload
 from chaosctl.runner.workloads.key_value import KeyValueOptions, KeyValueWorkload
-from chaosctl.runner.workloads.maelstrom import Broadcast, BroadcastOptions, CommutativeOptions, PnCounter, neighbours
+from chaosctl.runner.workloads.maelstrom import (
+    Broadcast,
+    BroadcastOptions,
+    CommutativeOptions,
+    GCounter,
+    GSet,
+    PnCounter,
+    neighbours,
+)
 from chaosctl.runner.workloads.mergeable import CounterWorkload, MergeableOptions, SetWorkload
 from chaosctl.runner.workloads.operation_log import outcome_of
 from chaosctl.runner.workloads.queue import QueueOptions, QueueWorkload
@@ -308,6 +316,17 @@ def test_counters_get_increments_and_final_reads():
 def test_a_missing_key_reads_as_null():
     workload = KeyValueWorkload(KeyValueOptions(), NODES, {})
     assert workload.outcome_of_missing_key(Invocation("read", [3, None])) == Outcome("ok", [3, None])
+
+
+@pytest.mark.parametrize(("kind", "empty"), [(GCounter, 0), (GSet, [])])
+def test_a_missing_counter_or_set_reads_as_empty(kind, empty):
+    workload = kind(CommutativeOptions(), NODES, {})
+    assert outcome_of(workload, Invocation("read"), {"type": "error", "code": 20}) == Outcome("ok", empty)
+
+
+def test_each_add_changes_a_grow_only_counter():
+    workload = GCounter(CommutativeOptions(reads=0.0), NODES, {})
+    assert min(operation.value for operation in generate(workload, 100)) > 0
 
 
 def test_in_a_row_groups_operations_by_key():
