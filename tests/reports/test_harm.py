@@ -14,7 +14,9 @@ from chaosctl.experiment.guarantees import promised_checks
 from chaosctl.experiment.model import ExpectTable
 from chaosctl.reports.details.anomalies import found_anomalies
 from chaosctl.reports.details.blame import blame_of
+from chaosctl.reports.details.limits import untested
 from chaosctl.reports.screen.of_run import screen_of
+from chaosctl.reports.screen.trouble import troubles_of
 from tests.analysis.metrics.run_builder import MS, RunBuilder
 
 END_MS = 60_000
@@ -233,3 +235,12 @@ def test_a_loss_that_no_read_can_date_has_candidates(judged):
     run = judged(with_faults(history(service(), "100 n1 w1; 200 n2 r1; end n1 r; end n2 r")))
     assert suspects_by_anomaly(run)[0] == ("lost-writes", ["split", "crash-all"])
     assert not blame_of(run).causes
+
+
+def test_some_rejected_adds_are_told_by_their_usual_error_and_leave_add_tested(judged):
+    builder = service("g-counter").call(100, 5, "fail:abort", f="add", value=1).call(200, 5, f="add", value=1)
+    for at_ms in (300, 400):
+        builder.call(at_ms, 5, "fail:not-supported", f="add", value=4)
+    run = judged(builder)
+    assert any("not-supported" in trouble for trouble in troubles_of(run, run.verdict))
+    assert not [note for note in untested(run.recording) if note.startswith("add")]

@@ -31,7 +31,7 @@ from chaosctl.experiment.fault_table import POWER_CUT
 from chaosctl.faults.link_faults import Delay
 from chaosctl.faults.node_faults import Crash, Disk, Pause
 from chaosctl.faults.partition import Partition
-from chaosctl.recording.calls import calls_of, workload_calls
+from chaosctl.recording.calls import calls_of, successful_calls, workload_calls
 from chaosctl.recording.event_types import MalformedEventError
 from chaosctl.recording.event_types.runner import (
     CallRefused,
@@ -189,7 +189,8 @@ def _untested_data(recording: Recording) -> Iterator[str]:
     has_unchecked_requests = events_of(recording, ScenarioLearned) or final_reading(recording) is None
     if recording.info.workload == "application" and has_unchecked_requests and not has_ended_trial(recording):
         yield "lost or duplicate work: `chaosctl explore` looks for it"
-    if operations := {call.invoked.f for call in calls_of(recording) if call.error == "not-supported"}:
+    unsupported = {call.invoked.f for call in calls_of(recording) if call.error == "not-supported"}
+    if operations := {name for name in unsupported if not successful_calls(recording, name)}:
         yield f"{', '.join(sorted(operations))}: the program does not support that"
 
 

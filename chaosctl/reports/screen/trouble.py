@@ -105,7 +105,8 @@ def _failed_requests(run: StoredRun) -> str:
         return ""
     counted = {call.invoked.index for call in demand_of(run.recording).calls}
     when = "without a fault" if any(call.invoked.index in counted for call in calls) else "at startup"
-    error = _error_logged_during(run, calls) or calls[0].last.error_label or "no response"
+    [(most_common_label, _count)] = Counter(call.last.error_label for call in calls).most_common(1)
+    error = _error_logged_during(run, calls) or most_common_label or "no response"
     return f"{count_text(len(calls), 'request')} failed {when}: {shorten(error, MAX_QUOTE_CHARS)}"
 
 
