@@ -105,6 +105,17 @@ def test_indeterminate_adds_do_not_hide_a_lost_one(text, valid):
 
 
 @pytest.mark.parametrize(
+    ("is_acknowledged", "first_read", "valid"),
+    [(True, [1, 2], "pass"), (True, [1], "fail"), (False, [1], "pass")],
+)
+def test_a_set_must_return_each_acknowledged_element_at_once(is_acknowledged, first_read, valid):
+    run = RecordingBuilder(workload="g-set").then("add", value=1, result=1)
+    run.then("add", is_answered=is_acknowledged, value=2, result=2)
+    run.then("read", result=first_read).then("read", result=[1, 2])
+    assert run.check("set-no-stale-reads").result == valid
+
+
+@pytest.mark.parametrize(
     ("initial", "read", "valid"),
     [(10, 15, "pass"), (10, 10, "fail"), (-10, -5, "pass"), (-10, -10, "fail")],
 )

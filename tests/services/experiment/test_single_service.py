@@ -78,6 +78,11 @@ def test_the_isolation_level_selects_the_check(kind, options, promised):
             ["counter-bounds", "counter-no-stale-reads"],
         ),
         (
+            'read = { get = "/all" }\nadd = { post = "/all", body = "{element}" }\n[workload]\nkind = "g-set"',
+            "g-set",
+            ["set-full", "set-no-stale-reads"],
+        ),
+        (
             'enqueue = { post = "/queue", body = "{value}" }\ndequeue = { delete = "/queue/first" }',
             "queue",
             ["total-queue", "at-most-once"],
