@@ -166,8 +166,16 @@ def _allowed_for_recovery_ns(recording: Recording) -> int:
 
 
 def _allowed_for_finding_ns(recording: Recording, finding: Overdue) -> int:
-    """Return how long the overdue thing may take. If its check names no time, it may take as long as a recovery."""
-    return _allowed_for_recovery_ns(recording) if finding.needs_ns is None else finding.needs_ns
+    """Return how long the overdue thing may take. If its check names no time, it may take as long as a recovery.
+
+    Real programs declare no such time. The runner waits `recovery_timeout` for them, which is generous, so half of
+    it is enough, even if a busy machine took the rest.
+    """
+    if finding.needs_ns is not None:
+        return finding.needs_ns
+    if recording.info.has_real_programs:
+        return recording.info.timing.recovery_timeout_ns // 2
+    return _allowed_for_recovery_ns(recording)
 
 
 def _fault_ends_ns(recording: Recording, finding: Overdue, checked_at_ns: int) -> Iterator[int]:

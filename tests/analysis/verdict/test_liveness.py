@@ -10,6 +10,9 @@ from chaosctl.analysis.verdict.result import overdue, violated
 from tests.analysis.checks.recording_builder import MS, RecordingBuilder
 from tests.analysis.verdict.runner_events import NS, cpu_used, machine_busy, rate_not_kept
 
+REAL_TIMING = {"recovery": 0, "recovery_timeout_ns": 4000 * MS}
+"""A real program does not declare how long it needs to recover."""
+
 
 def decided(run, since=0, **times_ms):
     """Decide on something that waits for n1 and n2. `times_ms` may have `needs` and `until`."""
@@ -120,8 +123,15 @@ def test_a_queue_explains_missing_progress_only_at_the_default_rate(default_rate
     ],
 )
 def test_time_that_the_machine_took_does_not_count(subject_kind, events, verdict):
-    result = decided(RecordingBuilder(events, subject_kind=subject_kind), since=8500)
+    timing = {} if subject_kind == "pattern" else REAL_TIMING
+    result = decided(RecordingBuilder(events, subject_kind=subject_kind, **timing), since=8500)
     assert (result.result, bool(result.disturbance)) == (verdict, verdict == "unknown")
+
+
+@pytest.mark.parametrize("subject_kind", ["service", "node"])
+@pytest.mark.parametrize(("since", "verdict"), [(8500, "fail"), (8500 + NS, "unknown")])
+def test_a_real_program_may_need_half_of_its_recovery_timeout(subject_kind, since, verdict):
+    assert decided(RecordingBuilder(subject_kind=subject_kind, **REAL_TIMING), since).result == verdict
 
 
 def test_one_piece_of_advice_gives_all_checks_enough_time():
