@@ -153,6 +153,8 @@ def test_the_sole_copy_leaves_a_majority_up_while_clients_write_and_while_they_r
     overrides = settings(crash("write *:post", ", sole_copy = true", target="n3"))
     plan = load_plan(EXAMPLES / "kvd/majority.toml", seed=1, overrides=overrides, simulate=False)
     run = run_one(plan, tmp_path, simulate=False)
+    if run.verdict.is_unknown_by_machine:
+        pytest.skip(run.verdict.disturbance)
     rows = [row for row in run.recording.faults if row.phase != "armed"]
     order = ["applied n1", "applied n3", "applied n2", "healed n1", "healed n3", "healed n2"]
     assert [f"{row.phase} {row.targets[0]}" for row in rows] == order

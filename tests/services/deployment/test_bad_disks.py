@@ -179,7 +179,9 @@ def test_losing_an_empty_disk_gives_no_pass(how, waits_for_recovery):
     elsewhere.mkdir(parents=True)
     start = f'system.service.start=[{STORE}, "{{listen:80}}", {json.dumps(str(elsewhere))}, "exits"]'
     outside = load_plan(Path("store.toml"), seed=1, overrides=[start], simulate=False)
-    assert outcome(outside).startswith('unknown: Fault "crash" could lose no data')
+    verdict = run(outside).verdict
+    assert verdict.verdict == "unknown"
+    assert any(reason.startswith('Fault "crash" could lose no data') for reason in verdict.reasons), verdict.reasons
 
 
 @pytest.mark.rows(quick=2)
