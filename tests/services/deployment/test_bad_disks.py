@@ -181,7 +181,9 @@ def test_losing_an_empty_disk_gives_no_pass(how, waits_for_recovery):
     outside = load_plan(Path("store.toml"), seed=1, overrides=[start], simulate=False)
     verdict = run(outside).verdict
     assert verdict.verdict == "unknown"
-    assert any(reason.startswith('Fault "crash" could lose no data') for reason in verdict.reasons), verdict.reasons
+    no_loss = 'Fault "crash" could lose no data'
+    assert any(reason.startswith(no_loss) for reason in verdict.reasons), verdict.reasons
+    assert verdict.why.startswith(no_loss) or verdict.why_cites_disturbance, verdict.why
 
 
 @pytest.mark.rows(quick=2)
