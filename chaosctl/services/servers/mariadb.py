@@ -16,9 +16,14 @@ from chaosctl.services.servers.system import SystemOptions
 from chaosctl.services.servers.tables import MariaDbScanner
 
 if TYPE_CHECKING:
-    from pymysql import Connection
+    from pymysql import Connection, Error
 
 PORT = 3306
+
+# MariaDB's error codes.
+RECORD_CHANGED = 1020  # Since the snapshot, with `innodb_snapshot_isolation`.
+LOCK_WAIT_TIMEOUT = 1205
+DEADLOCK = 1213  # Galera also reports a conflict with a transaction on another node in this way.
 
 SETTINGS = (
     "--innodb-log-file-size=4M",
@@ -51,7 +56,8 @@ class MariaDbOptions(SystemOptions, frozen=True):
     isolation: Literal["read-committed", "repeatable-read", "serializable"] = "repeatable-read"
     """Isolation level of transactions."""
     innodb_snapshot_isolation: bool = False
-    """Whether REPEATABLE READ aborts a transaction that changes what another one has changed since its snapshot."""
+    """Whether REPEATABLE READ aborts a transaction that changes what another one has changed since its snapshot.
+    The default holds for every version, although MariaDB 11.8 itself has this on."""
 
 
 class MariaDb(SqlSystem):
@@ -67,6 +73,8 @@ class MariaDb(SqlSystem):
         "ON DUPLICATE KEY UPDATE content = CONCAT(content, VALUES(content))",
         "w": "INSERT INTO objects VALUES (%s, %s) ON DUPLICATE KEY UPDATE content = VALUES(content)",
     }
+    conflicts = frozenset({RECORD_CHANGED, LOCK_WAIT_TIMEOUT, DEADLOCK})
+    rollbacks = frozenset({DEADLOCK})
     scanner = MariaDbScanner
     Options = MariaDbOptions
     options: MariaDbOptions
@@ -103,8 +111,10 @@ class MariaDb(SqlSystem):
         ]
         if self.node.is_tested:
             arguments.append("--innodb-lock-wait-timeout=1")
-        if self.options.innodb_snapshot_isolation:  # Older versions do not know it.
+        if self.options.innodb_snapshot_isolation:
             arguments.append("--innodb-snapshot-isolation=ON")
+        else:  # With "loose", a version that lacks the setting ignores it.
+            arguments.append("--loose-innodb-snapshot-isolation=OFF")
         return [[*run_as("mysql"), *_server_command(folder), *arguments, *self._setting_flags()]]
 
     def _setting_flags(self) -> list[str]:
@@ -120,6 +130,9 @@ class MariaDb(SqlSystem):
 
     def connect(self) -> "Connection[Any]":
         return self._log_in(self.node.login or Login(APP_NAME, database=APP_NAME))
+
+    def error_code(self, error: "Error") -> object:
+        return error.args[0] if error.args else None
 
     def is_ready(self, client: "Connection[Any]") -> bool:
         """Log in as root too. After each start, MySQL 8 asks the first client of each user for TLS or RSA.

@@ -40,9 +40,14 @@ from chaosctl.services.traffic.tls import certificate_command, has_tls
 from chaosctl.support.errors import RunError
 
 if TYPE_CHECKING:
-    from psycopg import Connection
+    from psycopg import Connection, Error
 
 PORT = 5432
+
+# SQLSTATE codes (PostgreSQL manual, appendix A).
+SERIALIZATION_FAILURE = "40001"
+DEADLOCK_DETECTED = "40P01"
+LOCK_NOT_AVAILABLE = "55P03"
 
 READER = "chaosctl"
 """The role that reads the tables, also those with row-level security."""
@@ -113,6 +118,8 @@ class PostgreSql(SqlSystem):
         "ON CONFLICT (name) DO UPDATE SET content = old.content || excluded.content",
         "w": "INSERT INTO objects VALUES (%s, %s) ON CONFLICT (name) DO UPDATE SET content = excluded.content",
     }
+    conflicts = frozenset({SERIALIZATION_FAILURE, DEADLOCK_DETECTED, LOCK_NOT_AVAILABLE})
+    rollbacks = frozenset({SERIALIZATION_FAILURE, DEADLOCK_DETECTED})
     scanner = PostgreSqlScanner
     Options = PostgreSqlOptions
     options: PostgreSqlOptions
@@ -245,6 +252,9 @@ class PostgreSql(SqlSystem):
         client.close()
         if local_reader := self._local_readers.pop(client, None):
             local_reader.close()
+
+    def error_code(self, error: "Error") -> str | None:
+        return error.sqlstate
 
     def admin_login(self) -> Login | None:
         return super().admin_login() if self.node.container else Login(READER)

@@ -50,6 +50,10 @@ class SqlSystem(System):
     scanner: ClassVar[type[Scanner]]
     upserts: ClassVar[dict[WriteKind, str]]
     """The server's statements that extend an object and that overwrite it. Both take the key and a text."""
+    conflicts: ClassVar[frozenset[object]] = frozenset()
+    """The codes with which a healthy server aborts a transaction because of another one. All others are an outage."""
+    rollbacks: ClassVar[frozenset[object]] = frozenset()
+    """The only codes that prove, in response to COMMIT, that the transaction was rolled back."""
     _reader_connection: DbConnection = None
     _reader_login: Login | None = None
     _has_branches = False
@@ -95,6 +99,10 @@ class SqlSystem(System):
             self._has_branches = bool(branches)
             self._had_branches |= self._has_branches
             return list(branches)
+
+    def error_code(self, error: Any) -> object:  # noqa: ARG002 - the DB-API has no codes.
+        """Return the server's code in an exception of the driver, or None if the server has sent none."""
+        return None
 
     def prepared_branches(self, connection: DbConnection) -> list[str]:
         """Return the IDs of the branches that wait for the second phase of a two-phase commit."""
@@ -143,25 +151,32 @@ class SqlSystem(System):
     def _transact(self, client: DbConnection, work: Callable[[Cursor], T]) -> T:
         """Call `work` with a cursor and commit. Raises Rejected if the transaction certainly did not commit.
 
-        After an error, a rollback shows whether the connection still works. If it does, the server itself has rejected
-        the transaction. If it broke before COMMIT was sent, the server rolls back on its own. If it broke during
-        COMMIT, nobody knows the outcome, and the driver's error is raised.
+        Every error before COMMIT is definite, because we then never send one. An error in COMMIT is definite only if it
+        is one of `rollbacks`. Any other is raised as it is, and so is indeterminate, even if the connection still
+        works: a node of Galera that loses its peers reports an error, although they may commit the transaction.
         """
-        is_committing = False
         try:
             with client.cursor() as cursor:
                 answer = work(cursor)
-            is_committing = True
+        except client.Error as error:
+            raise self._abandon(client, error) from error
+
+        try:
             client.commit()
         except client.Error as error:
-            try:
-                client.rollback()
-            except client.Error:  # The connection is broken.
-                if is_committing:
-                    raise
-                raise Rejected(str(error), is_disconnected=True) from error
-            raise Rejected(str(error), ErrorCode.TXN_CONFLICT) from error
+            if self.error_code(error) in self.rollbacks:
+                raise self._abandon(client, error) from error
+            raise
         return answer
+
+    def _abandon(self, client: DbConnection, error: Exception) -> Rejected:
+        """Roll back a transaction that has not committed, and return its rejection."""
+        code = ErrorCode.TXN_CONFLICT if self.error_code(error) in self.conflicts else ErrorCode.TEMPORARILY_UNAVAILABLE
+        try:
+            client.rollback()
+        except client.Error:  # The server rolls back by itself when the connection is closed.
+            return Rejected(str(error), code, is_disconnected=True)
+        return Rejected(str(error), code)
 
 
 def select_column(client: DbConnection, statement: str) -> list[Any]:

@@ -1,13 +1,16 @@
 """Which database errors make a transaction failed, and which make it indeterminate.
 
-SQLite stands in for a server. If the rollback after an error fails too, the connection counts as lost.
+SQLite stands in for a server. If the rollback after an error fails too, the connection counts as lost. The codes of
+errors are from appendix A of PostgreSQL's manual, and from MariaDB's list of error codes.
 """
 
 import sqlite3
 from contextlib import closing
+from unittest.mock import MagicMock
 
 import pytest
 
+from chaosctl.node.messages import ErrorCode
 from chaosctl.services.adapter.driver import Instructions, ServerRecipe, SystemDriver
 from chaosctl.services.servers.system import Indeterminate, Rejected, ServerNode
 
@@ -66,10 +69,10 @@ def driver(tmp_path):
     return driver
 
 
-@pytest.mark.parametrize("step", ["statement", "commit"])
-def test_an_error_on_a_working_connection_is_a_definite_failure(driver, step):
+@pytest.mark.parametrize(("step", "error"), [("statement", Rejected), ("commit", Indeterminate)])
+def test_an_unknown_error_on_a_working_connection_is_definite_only_before_the_commit(driver, step, error):
     FlakyConnection.failing_steps = frozenset({step})
-    with pytest.raises(Rejected):
+    with pytest.raises(error):
         driver.perform(READ)
 
 
@@ -80,3 +83,51 @@ def test_a_lost_connection_is_indeterminate_only_during_the_commit_and_is_replac
         driver.perform(READ)
 
     assert driver.perform(READ) == []
+
+
+CONFLICT, OUTAGE, UNKNOWN = ErrorCode.TXN_CONFLICT, ErrorCode.TEMPORARILY_UNAVAILABLE, None
+
+
+def failing_connection(kind, code, step):
+    """Return a connection on which `step` raises what the server's driver raises for `code`. A rollback works."""
+    if kind == "postgresql":
+        library = pytest.importorskip("psycopg")
+        error = library.errors.lookup(code)() if code else library.OperationalError("the connection is lost")
+    else:
+        library = pytest.importorskip("pymysql")
+        error = library.OperationalError(code, "an error")
+    connection = MagicMock(Error=library.Error)
+    failing_method = connection.commit if step == "commit" else connection.cursor
+    failing_method.side_effect = error
+    return connection
+
+
+@pytest.mark.parametrize(
+    ("kind", "code", "in_statement", "in_commit"),
+    [
+        ("postgresql", "40001", CONFLICT, CONFLICT),  # serialization_failure
+        ("postgresql", "40P01", CONFLICT, CONFLICT),  # deadlock_detected
+        ("postgresql", "55P03", CONFLICT, UNKNOWN),  # lock_not_available
+        ("postgresql", "40003", OUTAGE, UNKNOWN),  # statement_completion_unknown
+        ("postgresql", "08007", OUTAGE, UNKNOWN),  # transaction_resolution_unknown
+        ("postgresql", "53100", OUTAGE, UNKNOWN),  # disk_full
+        ("postgresql", "57P01", OUTAGE, UNKNOWN),  # admin_shutdown
+        ("postgresql", None, OUTAGE, UNKNOWN),
+        ("mariadb", 1213, CONFLICT, CONFLICT),  # ER_LOCK_DEADLOCK
+        ("mariadb", 1205, CONFLICT, UNKNOWN),  # ER_LOCK_WAIT_TIMEOUT
+        ("mariadb", 1020, CONFLICT, UNKNOWN),  # ER_CHECKREAD
+        ("mariadb", 1114, OUTAGE, UNKNOWN),  # ER_RECORD_FILE_FULL
+        ("mariadb", 2013, OUTAGE, UNKNOWN),  # CR_SERVER_LOST
+        ("galera", 1213, CONFLICT, CONFLICT),  # Certification has failed.
+        ("galera", 1180, OUTAGE, UNKNOWN),  # ER_ERROR_DURING_COMMIT, as when the node leaves the primary component.
+        ("galera", 1047, OUTAGE, UNKNOWN),  # The node is not ready.
+    ],
+)
+def test_only_a_known_rollback_fails_a_commit_and_only_a_conflict_is_no_outage(kind, code, in_statement, in_commit):
+    node = ServerNode(name="n1", names=["n1"], folder="", listening={}, addresses={})
+    for step, expected in (("statement", in_statement), ("commit", in_commit)):
+        driver = SystemDriver(Instructions(ServerRecipe(kind, {}), node, namespaces=[], start_timeout=1, timeout=1))
+        driver.system.connect = MagicMock(return_value=failing_connection(kind, code, step))
+        with pytest.raises(Indeterminate if expected is UNKNOWN else Rejected) as raised:
+            driver.perform({"type": "add", "element": 1})
+        assert getattr(raised.value, "code", UNKNOWN) == expected
