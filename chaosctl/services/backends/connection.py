@@ -71,6 +71,11 @@ class BackendConnection:
         if link is not None:
             link.add(self)
 
+    async def open(self) -> None:
+        """Connect now, unless that is done. If this raises ConnectionLost, no statement was sent."""
+        if self._driver_connection is None:
+            await self.call(lambda _connection: None)
+
     async def call(self, function: Callable[..., T], *arguments: Any) -> T:
         """Run `function(driver_connection, *arguments)` in a thread. Cancellation abandons the connection."""
         if self.is_abandoned or (self._link is not None and self._link.is_cut):

@@ -19,7 +19,7 @@ DIALECTS = {
 
 
 class StatementRejected(Exception):
-    """The database rejected a statement, which had no effect."""
+    """The database rejected a statement, which had no effect unless it was a COMMIT."""
 
 
 class Deadlock(LockTimeout):

@@ -25,6 +25,7 @@ from chaosctl.node.role import LockTimeout
 from chaosctl.services.backends.connection import ConnectionLost
 from chaosctl.services.backends.dialect import Deadlock, StatementRejected
 from chaosctl.services.process.users import current_user
+from chaosctl.services.servers.mariadb import DEADLOCK, LOCK_WAIT_TIMEOUT
 
 SETUP_STATEMENTS = (
     "CREATE DATABASE IF NOT EXISTS chaosctl",
@@ -36,8 +37,6 @@ LIST_CONNECTIONS = "SELECT id FROM information_schema.processlist"
 
 # MariaDB's error codes.
 NO_DATABASE = 1049
-LOCK_WAIT_TIMEOUT = 1205
-DEADLOCK = 1213
 UNKNOWN_XID = 1397  # XAER_NOTA.
 ROLLED_BACK_CODES = (1402, 1613, 1614)  # XA_RBROLLBACK, XA_RBTIMEOUT and XA_RBDEADLOCK.
 DISK_FULL_CODES = (1021, 1114)

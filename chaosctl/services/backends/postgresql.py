@@ -42,7 +42,9 @@ def _translate_errors() -> Iterator[None]:
     except REJECTIONS as error:
         first_line, _, _hints = str(error).partition("\n")
         raise StatementRejected(first_line) from error
-    except (psycopg.OperationalError, psycopg.InterfaceError, OSError) as error:
+    except psycopg.ProgrammingError:
+        raise  # A bug in our SQL.
+    except (psycopg.Error, OSError) as error:
         raise ConnectionLost(str(error)) from error
 
 

@@ -164,17 +164,17 @@ class SqlDatabase:
     async def _send_commit(self, transaction: "SqlTransaction", event_keys: list[str]) -> None:
         """Run COMMIT and release the connection. Raises RpcError unless the transaction is known to be committed.
 
-        If the connection breaks, we look for the rows of the transaction's events, which `event_keys` names. Those rows
-        exist if and only if the transaction has committed.
+        Only Deadlock proves a rollback. After any other error, we look for the rows of the transaction's events, which
+        `event_keys` names. Those rows exist if and only if the transaction has committed.
         """
         transaction.is_over = True
         is_usable = False
         try:
             await transaction.connection.call(self.dialect.commit)
             is_usable = True
-        except StatementRejected as rejection:
-            raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, str(rejection)) from rejection
-        except ConnectionLost as lost:
+        except Deadlock:
+            raise
+        except (ConnectionLost, StatementRejected, LockTimeout) as lost:
             why = f"the database became unavailable before it had committed: {lost}"
             if not event_keys:  # No row can show whether it committed, so the outcome is indeterminate.
                 raise RpcError(ErrorCode.CRASH, why) from lost

@@ -217,4 +217,7 @@ def _replace(client: Client, changes: Iterable[KeyChange]) -> list[bytes]:
     client.connection.send_packed_command(client.connection.pack_commands(commands))
     answers = [client.connection.read_response() for _ in commands]
     results = answers[-1]  # The answer to EXEC has the results of all commands.
+    for result in results:
+        if isinstance(result, Exception):  # The driver raises no error that is nested in a response.
+            raise result
     return list(results[1::2])

@@ -58,11 +58,14 @@ class StreamBroker:
         payload = encode(_Envelope(self._incarnation.node_id, name, msgspec.Raw(encode(body))))
 
         connection = self._idle.pop() if self._idle else BackendConnection(self._connector, self._limiter)
+        code = ErrorCode.TEMPORARILY_UNAVAILABLE
         try:
+            await connection.open()
+            code = ErrorCode.CRASH  # From here on, Redis may store the message although we get no response.
             await connection.call(publish, queue, name, payload)
         except ConnectionLost as lost:
             connection.abandon()
-            raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, f"the message broker is unavailable: {lost}") from lost
+            raise RpcError(code, f"the message broker is unavailable: {lost}") from lost
         self._idle.append(connection)
 
         await self._incarnation.points.reach(crash_point.post)

@@ -3,13 +3,16 @@
 import os
 import signal
 import time
+from types import SimpleNamespace
 
 import pytest
 
+from chaosctl.node.messages import Error, ErrorCode, RpcError
 from chaosctl.services.backends import streams
 from chaosctl.services.backends.connection import ConnectionLost
 from chaosctl.services.backends.redis import RedisConnector
 from chaosctl.services.backends.streams import REDELIVER_MS
+from tests.services.backends.fake_node import NODE_ID, Disk, running_node
 from tests.services.backends.redis_process import running_redis
 
 pytestmark = [pytest.mark.processes, pytest.mark.thorough]
@@ -113,6 +116,25 @@ def test_a_call_to_a_paused_broker_times_out(server):
     with pytest.raises(ConnectionLost):
         queue.publish(b"one")
     assert time.monotonic() - started_s < MAX_CALL_S
+
+
+@pytest.mark.trio
+async def test_a_publish_has_failed_for_certain_only_if_it_was_never_sent(server):
+    async with running_node(Disk(), 0) as parts:
+        broker = streams.StreamBroker(
+            str(server.folder), SimpleNamespace(node_id=NODE_ID, points=parts.points), "relay"
+        )
+        message = Error(code=0, text="any message")
+        await broker.publish("orders", message, "first")
+        server.kill()
+
+        for code in (
+            ErrorCode.CRASH,
+            ErrorCode.TEMPORARILY_UNAVAILABLE,
+        ):  # On the old connection, and then without one.
+            with pytest.raises(RpcError) as raised:
+                await broker.publish("orders", message, "second")
+            assert raised.value.code == code
 
 
 def test_a_closed_connection_has_no_descriptor(server):

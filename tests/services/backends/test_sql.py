@@ -16,7 +16,7 @@ from types import SimpleNamespace
 import pytest
 import trio
 
-from chaosctl.node.messages import RpcError
+from chaosctl.node.messages import ErrorCode, RpcError
 from chaosctl.node.role import LockTimeout
 from chaosctl.services.backends.connection import BackendConnection, ServerLink
 from chaosctl.services.backends.dialect import StatementRejected, load_dialect
@@ -303,6 +303,27 @@ async def test_a_rejected_commit_reaches_the_role_as_an_rpc_error(server, role, 
         with pytest.raises(RpcError, match="the disk is full"):
             await write(node.database, "rejected-commit", 1)
         assert await read(node.database, "rejected-commit") is None
+
+
+@pytest.mark.parametrize("error", [StatementRejected, LockTimeout])
+@pytest.mark.trio
+async def test_a_commit_that_takes_effect_despite_an_error_never_counts_as_failed(server, role, monkeypatch, error):
+    async with start_node(server, Disk(), role, lock_timeout=HANG_TIMEOUT_S) as node:
+        commit = node.database.dialect.commit
+
+        def commit_and_raise(connection):
+            commit(connection)
+            raise error("an error after the commit")
+
+        monkeypatch.setattr(node.database.dialect, "commit", commit_and_raise)
+        with pytest.raises(RpcError) as raised:
+            await write(node.database, role, 1)
+        assert raised.value.code == ErrorCode.CRASH
+
+        async with node.database.transaction() as tx:  # The row of its event shows that it has committed.
+            await tx.put(role, 2)
+            node.emit("moved")
+        assert node.sent_events() == ["moved"]
 
 
 @pytest.mark.trio
