@@ -29,6 +29,9 @@ if TYPE_CHECKING:
 
 PORT = 6379
 
+PROTOCOL = 2
+"""The version of RESP. redis-py 8 would choose 3, in which hashes and scores have other shapes."""
+
 SOCKET_FILE = "redis.sock"
 """The Unix socket of a pattern's broker, in its data folder."""
 
@@ -54,13 +57,22 @@ for _, key in ipairs(redis.call('SCAN', 0, 'COUNT', 100000)[2]) do
         table.insert(sizes, {key, redis.call(commands[kind], key)})
     elseif kind == 'stream' then
         for _, group in ipairs(redis.call('XINFO', 'GROUPS', key)) do
-            table.insert(sizes, {key, group[6] + (group[12] or 0)})
+            local pending, last_delivered, lag = group[6], group[8], group[12]
+            if not lag then
+                local rest = redis.call('XRANGE', key, last_delivered, '+', 'COUNT', 100000)
+                lag = #rest
+                if lag > 0 and rest[1][1] == last_delivered then lag = lag - 1 end
+            end
+            table.insert(sizes, {key, pending + lag})
         end
     end
 end
 return sizes
 """
-"""A stream keeps its entries, so it counts only those that a group has not acknowledged (`pending` and `lag`)."""
+"""A stream keeps its entries, so it counts only those that a group has not acknowledged (`pending` and `lag`).
+
+Redis does not know the `lag` after a deletion, or before version 7. We then count the entries that are not delivered.
+"""
 
 MAX_KEYS = 20_000
 
@@ -135,7 +147,12 @@ class Redis(System):
         host, port = self.node.listen_address(PORT)
         login = self.node.login or Login()
         client = Connection(
-            host=host, port=port, username=login.user, password=login.password, socket_timeout=self.timeout
+            host=host,
+            port=port,
+            username=login.user,
+            password=login.password,
+            socket_timeout=self.timeout,
+            protocol=PROTOCOL,
         )
         client.connect()
         return client

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, Literal
 from chaosctl.node.pattern import LossEvent
 from chaosctl.services.network.addresses import Address, split_address
 from chaosctl.services.servers.queries import RedisQuery
+from chaosctl.services.servers.redis import PROTOCOL
 from chaosctl.services.servers.system import Rejected, ServerNode, System, SystemOptions, parse_stored_value
 
 if TYPE_CHECKING:
@@ -32,6 +33,9 @@ DOWN_AFTER_MS = 1500
 """Sentinels consider a primary down after this time without an answer."""
 
 FAILOVER_TIMEOUT_MS = 5000
+
+REJECTIONS = ("BUSY", "MASTERDOWN", "MISCONF", "NOPERM", "NOREPLICAS", "OOM", "READONLY")
+"""The errors with which Redis rejects a command before it runs it (`processCommand` in its server.c)."""
 
 
 class RedisSentinelOptions(SystemOptions, frozen=True):
@@ -133,6 +137,7 @@ class RedisSentinel(System):
             host=address.host,
             port=address.port,
             password=self.node.password,
+            protocol=PROTOCOL,
             socket_timeout=self.timeout,
             socket_connect_timeout=self.timeout,
             single_connection_client=True,
@@ -186,7 +191,7 @@ class _SentinelClient:
         self._primary: Redis | None = None
 
     def execute(self, command: str, *arguments: object) -> Any:
-        """Run a command on the current primary. An error reply means that nothing changed, and raises Rejected."""
+        """Run a command on the current primary. Only an error in REJECTIONS raises Rejected."""
         from redis.exceptions import ResponseError  # noqa: PLC0415
 
         host, port = self.sentinel.sentinel_get_master_addr_by_name(PRIMARY_NAME)
@@ -197,12 +202,27 @@ class _SentinelClient:
         try:
             return getattr(self._primary, command)(*arguments)
         except ResponseError as error:
-            raise Rejected(str(error)) from error
+            if _error_code(error) in REJECTIONS:
+                raise Rejected(str(error)) from error
+            raise
 
     def close(self) -> None:
         self.sentinel.close()
         if self._primary:
             self._primary.close()
+
+
+def _error_code(error: Exception) -> str:
+    """Return the first word of an error reply. redis-py removes it from the text if it has a class for it."""
+    from redis import exceptions  # noqa: PLC0415
+
+    code_by_class: dict[type[Exception], str] = {
+        exceptions.MasterDownError: "MASTERDOWN",
+        exceptions.NoPermissionError: "NOPERM",
+        exceptions.OutOfMemoryError: "OOM",
+        exceptions.ReadOnlyError: "READONLY",
+    }
+    return code_by_class.get(type(error), str(error).partition(" ")[0])
 
 
 def _listen_config(node: ServerNode, port: int) -> list[str]:
