@@ -240,13 +240,17 @@ class SystemDriver:
     def _perform_as_given(self, operation: dict[str, Any]) -> Any:
         method, arguments = self.system.method_for(operation)
         try:
-            return self._call_with_client(self._idle_clients, method, *arguments)
+            answer = self._call_with_client(self._idle_clients, method, *arguments)
         except Rejected as refused:
             # A refusal without an error code counts as an outage. For these operations the user may have meant a
             # healthy "no", as for a lock that is held. We cannot know, so we only add advice.
             if self._user_file and refused.has_default_code and operation["type"] in CONDITIONAL_OPERATIONS:
                 raise Rejected(f"{refused}; if this is not an outage, add ErrorCode.PRECONDITION_FAILED") from refused
             raise
+        # As in `return client.replace(key, old, new)`. That is no success, but only the user knows if it had no effect.
+        if answer is False and not self.system.value_field(operation["type"]):
+            raise Indeterminate(f"{operation['type']} returned False; if it had no effect, raise Rejected instead")
+        return answer
 
     def answer_query(self, request: QueryRequest) -> None:
         """Run a query, and write its result to the file that the runner waits for."""

@@ -160,13 +160,19 @@ class Etcd(System):
         return int(answer["header"]["revision"])
 
     def _post(self, client: HTTPConnection, endpoint: str, **body: object) -> JsonObject:
-        """Return the answer to a request. An error status raises, and the operation's outcome counts as unknown."""
+        """Return the answer to a request. An error status raises, and the operation's outcome counts as unknown.
+
+        The gateway omits a field that is false or empty. So a missing `succeeded` or `kvs` says no only in a response
+        that etcd's store has made, and each of those has a header.
+        """
         client.request("POST", f"/v3/{endpoint}", json.dumps(body))
         response = client.getresponse()
         content = response.read()
         if response.status != HTTPStatus.OK:
             raise ConnectionError(f"status {response.status}: {content[:MAX_ERROR_BYTES]!r}")
         answer: JsonObject = json.loads(content)
+        if endpoint.startswith("kv/") and "header" not in answer:
+            raise ConnectionError(f"a response without a header: {content[:MAX_ERROR_BYTES]!r}")
         return answer
 
 
