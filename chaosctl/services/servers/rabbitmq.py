@@ -13,12 +13,13 @@ import re
 import socket
 import subprocess
 from base64 import b64decode
+from collections.abc import Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar, Literal
 
 from chaosctl.services.containers.container import Login
 from chaosctl.services.network.addresses import split_address
-from chaosctl.services.process.programs import VERSION_PATTERN, find_program
+from chaosctl.services.process.programs import VERSION_PATTERN, find_program, parse_version
 from chaosctl.services.servers.queries import MAX_QUERY_S, BacklogQuery, QueueQuery
 from chaosctl.services.servers.system import Rejected, System, SystemOptions, parse_stored_value
 
@@ -39,8 +40,9 @@ NET_TICK_S = 8
 class RabbitMqOptions(SystemOptions, frozen=True):
     """The queue type and the partition handling."""
 
-    queue: Literal["mirrored", "quorum"] = "mirrored"
-    """A classic queue with mirrors, or one that needs a majority of nodes. RabbitMQ 4 has no mirrors."""
+    queue: Literal["mirrored", "quorum"] | None = None
+    """A classic queue with mirrors, or one that needs a majority of nodes.
+    Default: `"quorum"` since RabbitMQ 4, which has no mirrors, and `"mirrored"` before."""
     partition_handling: Literal["ignore", "autoheal", "pause_minority"] = "ignore"
     """What nodes do about a partition. `ignore`: nothing, until somebody restarts one side. `autoheal`: the side with
     fewer clients restarts after the partition. `pause_minority`: the smaller side stops as soon as it notices the
@@ -51,7 +53,7 @@ class RabbitMqOptions(SystemOptions, frozen=True):
 class RabbitMq(System):
     """A message broker. Clients use a queue with confirms. Your programs reach it as `amqp://{broker:5672}`."""
 
-    programs: ClassVar[dict[str, str]] = dict.fromkeys(("rabbitmq-server", "erl", "erl_call"), "rabbitmq-server")
+    programs: ClassVar[dict[str, str]] = dict.fromkeys(("rabbitmq-server", "erl"), "rabbitmq-server")
     drivers: ClassVar[dict[str, str]] = {"amqp": "amqp"}
     ports = (CLIENT_PORT, PEER_PORT, EPMD_PORT)
     workloads = ("queue",)
@@ -76,9 +78,25 @@ class RabbitMq(System):
 
     @classmethod
     def version(cls) -> str:
-        """Read the version from the installation path, because running the program would start a server."""
-        match = VERSION_PATTERN.search(str(_server_program()))
-        return match[0] if match else ""
+        """Read the version from the name of a library, because running the program would start a server."""
+        for library in _plugin_folder().glob("rabbit_common-*"):
+            if match := VERSION_PATTERN.search(library.name.removesuffix(".ez")):
+                return match[0]
+        return ""
+
+    @classmethod
+    def _has_mirrors(cls) -> bool:
+        """Return whether the installed version can mirror a classic queue. RabbitMQ 4 rejects such a policy."""
+        return parse_version(cls.version())[:1] == [3]
+
+    @classmethod
+    def why_unsupported(cls, options: Mapping[str, object]) -> str | None:
+        if options.get("queue") == "mirrored" and not cls._has_mirrors():
+            return (
+                f'queue: "mirrored" needs RabbitMQ 3, but {cls.version() or "another version"} is installed. '
+                'Use "quorum", or put the directory of RabbitMQ 3 first in PATH.'
+            )
+        return None
 
     # Starting a node, in a cluster or alone
 
@@ -88,7 +106,8 @@ class RabbitMq(System):
         self._is_first_start = not (folder / "rabbitmq.conf").exists()
         if self._is_first_start:
             (folder / "plugins").write_text("[].", encoding="utf-8")  # None is enabled: this is an empty Erlang list.
-            (folder / "definitions.json").write_text(json.dumps(_definitions()), encoding="utf-8")
+            definitions = _definitions(has_mirrors=self._has_mirrors())
+            (folder / "definitions.json").write_text(json.dumps(definitions), encoding="utf-8")
             settings = [f"{name} = {value}" for name, value in self.node.setting_texts().items()]
             (folder / "rabbitmq.conf").write_text("\n".join(self._config_lines() + settings) + "\n", encoding="utf-8")
         variables = self._cluster_variables() if self._has_cluster else self._standalone_variables()
@@ -111,7 +130,7 @@ class RabbitMq(System):
             "RABBITMQ_NODENAME": "rabbit@localhost",
             "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": STANDALONE_ERLANG_FLAGS,
         }
-        plugin_folder = _server_program().parent.with_name("plugins")
+        plugin_folder = _plugin_folder()
         if plugin_folder.is_dir():
             libraries = _link_core_libraries(plugin_folder, Path(self.node.folder, "libraries"))
             variables["RABBITMQ_PLUGINS_DIR"] = str(libraries)
@@ -175,11 +194,15 @@ class RabbitMq(System):
         """Declare the queue. Raises OSError until all nodes listen: a node that joins later would get no copy."""
         for name in self.node.names:
             socket.create_connection(split_address(self.node.address(CLIENT_PORT, name)), self.timeout).close()
-        arguments = {"x-queue-type": "quorum"} if self.options.queue == "quorum" else {}
+        is_quorum = self.options.queue == "quorum" or not self._has_mirrors()
+        arguments = {"x-queue-type": "quorum"} if is_quorum else {}
         client.queue_declare(QUEUE_NAME, durable=True, auto_delete=False, arguments=arguments)
 
     def enqueue(self, client: "Channel", value: object) -> None:
-        """Publish a message, and wait until the queue has confirmed it."""
+        """Publish a message, and wait until the queue has confirmed it.
+
+        Every error is indeterminate. Even after a negative confirmation, a replica may keep and deliver the message.
+        """
         from amqp import Message  # noqa: PLC0415
 
         message = Message(json.dumps(value), delivery_mode=2)  # Persistent: the broker writes it to its disk.
@@ -226,7 +249,8 @@ class RabbitMq(System):
             erlang_node = ["-address", f"{host}:{port}", "-c", CLUSTER_COOKIE]
         else:
             erlang_node = ["-address", f"127.0.0.1:{port}"]  # It finds the cookie in the server's HOME.
-        return [find_program("erl_call"), *erlang_node, "-R", "-e"]
+        erl_call = Path(find_program("erl")).resolve().with_name("erl_call")  # Not every package links it into PATH.
+        return [str(erl_call), *erlang_node, "-R", "-e"]
 
 
 CLUSTER_COOKIE = "chaosctl"
@@ -271,15 +295,21 @@ def _server_program() -> Path:
     return (Path(find_program("rabbitmq-server")).resolve().parent / "rabbitmq-server").resolve()
 
 
-def _definitions() -> dict[str, Any]:
-    """Return the definitions file: the clients' user, and a policy that mirrors every queue to all nodes."""
+def _plugin_folder() -> Path:
+    """Return the folder of RabbitMQ's libraries and plugins."""
+    return _server_program().parent.with_name("plugins")
+
+
+def _definitions(*, has_mirrors: bool) -> dict[str, Any]:
+    """Return the definitions file: the clients' user and, with `has_mirrors`, a policy that mirrors every queue."""
     vhost = {"vhost": "/"}
     mirrored = {"ha-mode": "all", "ha-sync-mode": "automatic"}
+    policy = vhost | {"name": "mirrored", "pattern": "", "apply-to": "queues", "definition": mirrored}
     return {
         "vhosts": [{"name": "/"}],
         "users": [{"name": "guest", "password": "guest", "tags": ""}],
         "permissions": [vhost | {"user": "guest", "configure": ".*", "write": ".*", "read": ".*"}],
-        "policies": [vhost | {"name": "mirrored", "pattern": "", "apply-to": "queues", "definition": mirrored}],
+        "policies": [policy] if has_mirrors else [],
     }
 
 

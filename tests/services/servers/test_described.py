@@ -149,6 +149,29 @@ def test_http_requests_to_a_grpc_server_lead_to_the_example():
     )
 
 
+FAILS_AS_ERLANG_DOES = """
+from chaosctl.services.servers.system import System
+
+class Erlang(System):
+    ports = (5672,)
+    workloads = ("queue",)
+    connect = enqueue = dequeue = lambda *_arguments: open("/")
+
+    def start(self):
+        return [["sh", "-c", "echo '{error,<<110,111,10,112,111,108,105,99,121>>,<<1,255>>}' >&2; exit 1"]]
+"""
+
+
+@pytest.mark.processes
+@pytest.mark.thorough
+def test_the_last_words_of_an_erlang_vm_are_quoted_as_text():
+    Path("erlang.py").write_text(FAILS_AS_ERLANG_DOES)
+    Path("erlang.toml").write_text('duration = "1s"\nfaults = []\nsystem = { nodes = 1, service.kind = "erlang.py" }')
+    result = CliRunner().invoke(app, ["run", "erlang.toml"])
+    assert result.exit_code == 3, result.output
+    assert '{error,"no policy",<<1,255>>}' in result.output
+
+
 @pytest.mark.linux
 def test_only_packet_faults_need_namespaces(monkeypatch):
     monkeypatch.setattr(
