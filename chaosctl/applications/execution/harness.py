@@ -21,11 +21,13 @@ from chaosctl.applications.execution.changes.changes import ChangeWatcher
 from chaosctl.applications.execution.client import TrialClient
 from chaosctl.applications.execution.scenario.playback import (
     Diverged,
+    PassedRequest,
     Playback,
     Scenario,
     ScenarioEnd,
     ScenarioStep,
     SentStep,
+    WorkWait,
 )
 from chaosctl.applications.execution.scenario.prediction import Unpredictable, predict
 from chaosctl.applications.execution.scenario.serial_order import SerialOrder
@@ -95,9 +97,13 @@ class WaitingIterations(NamedTuple):
     @property
     def has_given_up(self) -> bool:
         """Whether a scenario has stopped waiting for an answer."""
-        return any(playback.iteration and playback.iteration.abandoned_request for playback in self.playbacks)
+        return any(playback.has_given_up for playback in self.playbacks)
 
-    async def finish(self, replies: Sequence[Reply], *, may_work_be_slow: bool = False) -> FailedScenario | None:
+    @property
+    def exchanges_after_fault(self) -> list[PassedRequest]:
+        return [exchange for playback in self.playbacks for exchange in playback.exchanges_after_fault]
+
+    async def finish(self, replies: Sequence[Reply], work_wait: WorkWait | None = None) -> FailedScenario | None:
         """Give the scenarios these replies, and let them run to their end (`Playback.finish`)."""
         sent = [SentStep(*parts) for parts in zip(self.steps, self.requests, replies, strict=True)]
         if len(self.playbacks) > 1:  # Each user has sent one request.
@@ -105,10 +111,9 @@ class WaitingIterations(NamedTuple):
         else:  # One user has sent all requests, and expects the replies in the order of the scenario.
             sent_by_user = [sorted(sent, key=lambda each: each.step.number)]
         for playback, (first, *others) in zip(self.playbacks, sent_by_user, strict=True):
-            first.request.respond(first.reply.response)
             # If the same step was sent twice, the scenario gets only the first reply.
             raced = next((each for each in others if each.step is not first.step), None)
-            end = await playback.finish(after=first.step, raced=raced, may_work_be_slow=may_work_be_slow)
+            end = await playback.finish(first, raced=raced, work_wait=work_wait)
             if end is ScenarioEnd.FAILED:
                 assert playback.iteration, "only a command can fail"
                 return FailedScenario(playback.iteration.last_output())
@@ -224,10 +229,13 @@ class Harness:
             raise Diverged(f"{step.name} got {reply.status}", is_refusal=reply.row.refused)
         return run
 
-    async def passes_scenario(self, order: SerialOrder, *, is_overtaken: bool = False, waited_ns: int = 0) -> bool:
+    async def passes_scenario(
+        self, order: SerialOrder, *, is_overtaken: bool = False, waited_ns: int = 0
+    ) -> bool | None:
         """Return whether the scenario passes if these steps come one after the other, or the second one first.
 
         The scenario gets the answers after `waited_ns` at the earliest, so that it waits as it did in a trial.
+        The result is None if the scenario has stopped waiting, or did not get to these steps.
         """
         with suppress(Diverged):
             async with self.iterations_at(order.steps, order.race) as iterations:
@@ -240,8 +248,8 @@ class Harness:
                     replies = run.replies
                 await self._clock.sleep_until(due_ns)
                 failure = await iterations.finish(replies)
-                return failure is None and not iterations.has_given_up
-        return False
+                return None if iterations.has_given_up else failure is None
+        return None
 
     async def send_and_observe(
         self, order: SerialOrder, requests: list[ScenarioRequest], *, answers_at_once: bool = False

@@ -3,12 +3,13 @@
 A trial with a `count` runs up to that many times, until it goes wrong. Each of those times may take further runs:
 
 - The fault did not happen, and that may have been chance.
-- The scenario has timed out while we waited for late work, so its assertions did not count.
+- The scenario has timed out while we waited for late work, so it has not reached its assertions.
 """
 
 from msgspec.structs import replace
 
 from chaosctl.applications.execution.futile_waits import FutileWaits
+from chaosctl.applications.execution.scenario.playback import WorkWait
 from chaosctl.applications.execution.trial import TrialRunner
 from chaosctl.applications.experiment.trials import TrialTable
 from chaosctl.applications.oracle.next_step import NothingWrong, next_step
@@ -35,30 +36,33 @@ class TrialRepeater:
         return trial
 
     async def _run_and_record(self, planned: Trial, futile_waits: FutileWaits) -> Trial:
+        earlier_futile_waits = set(futile_waits)
         trial = await self._runner.run(planned, futile_waits)
         if _may_be_injected_next_time(trial):
             trial = await self._runner.run(planned, futile_waits)
-        trial = await self._with_assertions(trial, planned, futile_waits)
+        trial = await self._with_assertions(trial, earlier_futile_waits)
         self._journal.event(TrialEnded, trial=trial)
         self._reference.trials.append(trial)
         return trial
 
-    async def _with_assertions(self, trial: Trial, planned: Trial, futile_waits: FutileWaits) -> Trial:
-        """Return the trial, with the result of the scenario's assertions from a second run if the first had none.
+    async def _with_assertions(self, trial: Trial, futile_waits: FutileWaits) -> Trial:
+        """Return the trial, with the result of the scenario from a further run if the scenario has timed out.
 
-        The scenario may time out while chaosctl keeps its answer back and waits for late work. Its assertions then do
-        not count. But that wait is among the `futile_waits` by now. So if a second run waits for the same work, its
-        wait is cut short, and the scenario gets its answer sooner.
+        The first further run waits for work only as long as it would without a fault, which a scenario needs if it does
+        not poll. The second does not wait for it at all. If neither gives a result, the trial cannot pass.
+
+        `futile_waits` lacks those of this trial, so that a further run waits for late work as long as the first did.
         """
-        if trial.waiting.pending or trial.is_cut_short or trial.outage:  # Its result is not final.
-            return trial
-        if not trial.scenario.has_timed_out or not self.looks_wrong(trial):
-            return trial
-        again = await self._runner.run(planned, futile_waits)
-        if again.outage or again.in_doubt:
-            return again
-        has_waited_for_same_work = again.waiting.is_cut_short and not again.waiting.pending
-        return replace(trial, scenario=again.scenario) if has_waited_for_same_work else trial
+        for timeout_ns in (self._runner.harness.client.wait_limit_ns, 0):
+            is_broken = trial.outage or trial.in_doubt or self._runner.health.is_unrecoverable
+            if not trial.scenario.has_timed_out or is_broken:
+                break
+            work_wait = WorkWait(timeout_ns, must_finish=False)
+            rerun = await self._runner.rerun_for_scenario(trial, work_wait, set(futile_waits))
+            trial = replace(trial, scenario=rerun.scenario, recovery=rerun.recovery)
+            if rerun.is_hopeless:
+                break
+        return trial
 
     def looks_wrong(self, trial: Trial) -> bool:
         return not isinstance(next_step(trial, self._reference), NothingWrong)

@@ -14,17 +14,21 @@ Each phase sees the records of the phases before it, and adds a frozen record of
     follow_up/recovery.py           tests that the application works again                     RecoveryResult
     follow_up/more_references.py    adds reference runs, and looks for lasting harm            a later run
 
+If the scenario times out while it waits for those phases, `rerun_for_scenario` gets its result from a second run.
+
 No phase judges. To know when it has seen enough, a phase may ask the oracle for advice (`next_step.py`).
 One trial affects the next through the reference runs, the `RecoveryCheck` and the futile waits (`futile_waits.py`).
 """
 
 from contextlib import suppress
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
 from chaosctl.applications.execution.follow_up.late_work import LateWork
 from chaosctl.applications.execution.follow_up.more_references import MoreReferences
+from chaosctl.applications.execution.follow_up.prompt_response import PromptResponse
 from chaosctl.applications.execution.follow_up.recovery import STUCK, RecoveryCheck
 from chaosctl.applications.execution.follow_up.scenario_check import ScenarioCheck
 from chaosctl.applications.execution.follow_up.stacks import StackWatcher
@@ -33,7 +37,7 @@ from chaosctl.applications.execution.harness import Harness
 from chaosctl.applications.execution.injection.attempts import Attempts
 from chaosctl.applications.execution.injection.failover import Failover
 from chaosctl.applications.execution.injection.injection import Injector
-from chaosctl.applications.execution.scenario.playback import Diverged, ScenarioStep
+from chaosctl.applications.execution.scenario.playback import Diverged, ScenarioStep, WorkWait
 from chaosctl.applications.execution.scenario.serial_order import SerialOrder, serial_orders
 from chaosctl.applications.execution.warm_up.replicas import Replicas
 from chaosctl.applications.experiment.trials import CrashTrial, FailoverTrial
@@ -45,6 +49,15 @@ from chaosctl.services.experiment.default_plan import OUTAGE_S
 from chaosctl.services.requests.logs import LOG_DELAY_S
 from chaosctl.support.text import as_clause
 from chaosctl.support.units import to_ns
+
+
+class Rerun(NamedTuple):
+    """What a second run of a trial adds to the first."""
+
+    scenario: ScenarioResult
+    recovery: RecoveryResult
+    is_hopeless: bool
+    """Whether the scenario had stopped waiting even before the fault was over."""
 
 
 @dataclass
@@ -63,10 +76,7 @@ class TrialRunner:
 
     async def run(self, planned: Trial, futile_waits: FutileWaits) -> Trial:
         """Run a planned trial, and return it with the records of its phases."""
-        await self.health.renew_if_silenced()
-        self.health.begin_trial()
-        self.harness.client.forget_messages()
-        earlier_ids = set(self.harness.client.ids)  # Each request ID that appears later belongs to this trial.
+        earlier_ids = await self._begin()
         try:
             steps = self._steps_of(planned)
             await self._prepare(steps, planned)
@@ -101,7 +111,8 @@ class TrialRunner:
                 # If the application has undone the work, the scenario does not go on, because it expects the work to be
                 # done.
                 if not advice.is_undone:
-                    scenario = await self.scenario_check.finish(observed, iterations, attempts.replies)
+                    work_wait = self._wait_for_later_steps(observed)
+                    scenario = await self.scenario_check.finish(observed, iterations, attempts.replies, work_wait)
 
         looks_wrong = has_symptom or scenario.failure_output is not None
         recovery = await self.health.after_trial(observed, futile_waits, looks_wrong=looks_wrong)
@@ -110,24 +121,59 @@ class TrialRunner:
             self._allow_late_changes(earlier_ids)
 
         # A failure of the scenario counts only if it passes without the fault, even when kept waiting as long.
-        scenario = await self.scenario_check.confirm(scenario, observed, steps, scenario_waited_ns)
-        recovered = replace(observed, scenario=scenario, recovery=recovery)
+        recovered = replace(observed, recovery=recovery)
+        scenario = await self.scenario_check.confirm(scenario, recovered, iterations, scenario_waited_ns)
+        recovered = replace(recovered, scenario=scenario)
         return replace(recovered, later_run=await self.references.add_after(recovered, steps, advice))
 
     async def _observe(self, planned: Trial, attempts: Attempts, futile_waits: FutileWaits) -> Trial:
         """Inject the fault, wait for late work, and return the trial with its answers and changes."""
         harness = self.harness
-        failover = None
-        if isinstance(planned.fault, FailoverTrial):
-            failover = Failover(planned.name, planned.fault, self.replicas, self.schedule)
         with self.stacks.watching(planned) as marks:
-            sent = await self._send(planned, attempts, failover, futile_waits)
-            if not sent.not_injected_reason:
-                self.health.note_fault(sent)
+            sent = await self._inject(planned, attempts, futile_waits)
             lacks_run_with_new_leader = self.references.new_leaders.lacks_run(attempts.steps[0])
             late_work = LateWork(sent, attempts, harness, futile_waits, lacks_run_with_new_leader)
             observation, waiting = await late_work.run(self.health.recovery)
         return replace(sent, observation=observation, waiting=waiting, stacks=self.stacks.logged(marks))
+
+    async def rerun_for_scenario(self, first: Trial, work_wait: WorkWait, futile_waits: FutileWaits) -> Rerun:
+        """Run a trial again, and keep each response back for at most `work_wait` (`follow_up/prompt_response.py`)."""
+        harness, clock = self.harness, self.harness.client.clock
+        planned = Trial(name=first.name, fault=first.fault)
+        steps = self._steps_of(planned)
+        earlier_ids = await self._begin()
+        try:
+            await self._prepare(steps, planned)
+            async with harness.iterations_at(steps, planned.race) as iterations:
+                since_ns = clock.now_ns()
+                attempts = Attempts(harness, iterations)
+                sent = await self._inject(planned, attempts, futile_waits)
+                has_fault_outlasted_client = iterations.has_given_up
+                response = PromptResponse(first, attempts, iterations, harness, self.scenario_check)
+                observed = replace(sent, observation=await response.observe(work_wait))
+                scenario_waited_ns = clock.now_ns() - since_ns
+                scenario = await response.finish(observed, work_wait, futile_waits, self.health.recovery)
+        except (Diverged, _Impossible):
+            recovery = await self.health.probe(None, futile_waits)
+            self._allow_late_changes(earlier_ids)
+            return Rerun(first.scenario, recovery, is_hopeless=False)
+
+        await harness.backlog.reset()
+        recovery = await self.health.after_trial(observed, futile_waits, looks_wrong=True)
+        self._allow_late_changes(earlier_ids)
+        recovered = replace(observed, recovery=recovery)
+        scenario = await self.scenario_check.confirm(scenario, recovered, iterations, scenario_waited_ns)
+        return Rerun(scenario, recovery, is_hopeless=has_fault_outlasted_client)
+
+    async def _inject(self, planned: Trial, attempts: Attempts, futile_waits: FutileWaits) -> Trial:
+        """Send the requests into their fault, and return the trial as soon as there is a response for the scenario."""
+        failover = None
+        if isinstance(planned.fault, FailoverTrial):
+            failover = Failover(planned.name, planned.fault, self.replicas, self.schedule)
+        sent = await self._send(planned, attempts, failover, futile_waits)
+        if not sent.not_injected_reason:
+            self.health.note_fault(sent)
+        return sent
 
     async def _send(
         self, planned: Trial, attempts: Attempts, failover: Failover | None, futile_waits: FutileWaits
@@ -157,6 +203,13 @@ class TrialRunner:
         return trial
 
     # Before the fault.
+
+    async def _begin(self) -> set[str]:
+        """Begin a trial, and return the request IDs so far. Each that appears later belongs to this trial."""
+        await self.health.renew_if_silenced()
+        self.health.begin_trial()
+        self.harness.client.forget_messages()
+        return set(self.harness.client.ids)
 
     def _steps_of(self, trial: Trial) -> list[ScenarioStep]:
         """Return the one or two steps of a trial. Raises _Impossible."""
@@ -205,6 +258,12 @@ class TrialRunner:
         return [server for server in queries.services_that_answer("tables") if server not in redises]
 
     # After the fault.
+
+    def _wait_for_later_steps(self, trial: Trial) -> WorkWait | None:
+        """Return a longer wait for the work of the scenario's later steps, if a worker may still be recovering."""
+        if trial.may_break_something and not trial.waiting.pending:
+            return WorkWait(self.harness.application.timeout_ns, must_finish=False)
+        return None
 
     def _allow_late_changes(self, earlier_ids: set[str]) -> None:
         """Let the requests of this trial and of its probes change their rows during later trials."""

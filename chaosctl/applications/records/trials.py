@@ -177,7 +177,7 @@ class ScenarioResult(FrozenRecord, frozen=True, kw_only=True):
     failure_output: list[str] | None = None
     """The last lines of the scenario's output, if it failed although it passes without the fault."""
     has_timed_out: bool = False
-    """Whether its assertions do not count, because chaosctl held an answer for longer than the scenario waits."""
+    """Whether its assertions have no result, because chaosctl held an answer for longer than the scenario waits."""
     has_unfinished_answer: bool = False
     """Whether its failure does not count, because the answer had a status such as "confirming" in place of "paid"."""
     fails_if_repeated: bool = False

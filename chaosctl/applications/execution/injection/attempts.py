@@ -7,13 +7,12 @@ first attempt has left, and send the request again. If the customer has then pai
 from msgspec.structs import replace
 
 from chaosctl.applications.execution.harness import Harness, WaitingIterations
+from chaosctl.applications.execution.scenario.playback import MAX_RETRIES
 from chaosctl.applications.oracle.next_step import NothingWrong, next_step
 from chaosctl.applications.records.changes import Change
 from chaosctl.applications.records.trials import MAX_TRIAL_MESSAGES, FirstAttempt, Observation, Trial
 from chaosctl.runner.workloads.clients import BACKOFF_NS
 from chaosctl.services.requests.relay import Reply
-
-MAX_RETRIES = 4
 
 
 class Attempts:

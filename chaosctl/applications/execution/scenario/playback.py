@@ -21,11 +21,13 @@ from typing import NamedTuple
 from uuid import uuid4
 
 import trio
+from msgspec.structs import replace
 
 from chaosctl.applications.execution.client import MessageKind, TrialClient
 from chaosctl.applications.execution.scenario.prediction import Template, Unpredictable
 from chaosctl.applications.execution.scenario.transcripts import Transcript
 from chaosctl.faults.network.labelled import common_label, has_label
+from chaosctl.runner.workloads.clients import BACKOFF_NS
 from chaosctl.services.experiment.application_model import ApplicationLoad
 from chaosctl.services.requests.relay import Reply
 from chaosctl.services.requests.scenario import MAX_REQUESTS, Iteration, ScenarioRequest
@@ -35,6 +37,9 @@ TOGETHER_NS = 30 * NS_PER_MS
 """Requests come at the same time if the scenario has not been idle for this long between them."""
 
 MAX_TOGETHER_NS = NS_PER_S
+
+MAX_RETRIES = 4
+"""How often we send a request again that a fault has broken."""
 
 
 @dataclass(eq=False)
@@ -55,6 +60,8 @@ class ScenarioStep:
     """The label, with a number if an earlier step has it too: `POST /orders/* #2`."""
     status: str = ""
     """The status of its answer without a fault."""
+    is_awaited: bool = True
+    """Whether the scenario keeps the connection open until the answer, when nothing delays that."""
     first_writes: set[str] = field(default_factory=set)
     """The tables and keys that were written while the first iteration waited for its answer."""
     commits: list[MessageKind] = field(default_factory=list)
@@ -119,10 +126,18 @@ class SentStep(NamedTuple):
     reply: Reply
 
 
+class PassedRequest(NamedTuple):
+    """A request that was passed on, with its reply."""
+
+    request: ScenarioRequest
+    reply: Reply
+
+
 class WorkWait(NamedTuple):
     """How long to wait for the background work of a step, in place of the client's wait limit."""
 
     timeout_ns: int
+    """With 0, the scenario gets the answer at once."""
     must_finish: bool
     """Whether work that takes longer raises Diverged. Otherwise we go on without it."""
 
@@ -154,8 +169,10 @@ class Playback:
     def __init__(
         self, scenario: Scenario, workload: ApplicationLoad, client: TrialClient, nursery: trio.Nursery, hang_ns: int
     ) -> None:
-        self.has_met_error = False
-        """Whether a request that was passed on has got a server error, or no answer."""
+        self.exchanges_after_fault: list[PassedRequest] = []
+        """What `finish` has passed on."""
+        self.has_outrun_work = False
+        """Whether `finish` has let the scenario go on although the work of a step was still missing."""
         self.request_by_step: dict[ScenarioStep, ScenarioRequest] = {}
         """The requests that `take` has recognized as steps. Until then, they wait in `iteration.requests`."""
         self.learns_labels = False
@@ -164,6 +181,8 @@ class Playback:
         self._client = client
         self._hang_ns = hang_ns
         self._request_count = 0
+        self._is_after_fault = False
+        self._retried_by_scenario: set[ScenarioRequest] = set()
         self.iteration: Iteration | None = None
         """The running command of the scenario. An entry of `operations` has none."""
         if not scenario.operation:
@@ -174,6 +193,20 @@ class Playback:
     def close(self) -> None:
         if self.iteration:
             self.iteration.close()
+
+    @property
+    def has_given_up(self) -> bool:
+        """Whether the scenario has stopped waiting for an answer that it needs, and has not asked for it again."""
+        if self.iteration is None:
+            return False
+        step_by_request = {request: step for step, request in self.request_by_step.items()}
+        for request in set(self.iteration.abandoned_requests()) - self._retried_by_scenario:
+            step = step_by_request.get(request)
+            # A scenario that passes may well cancel a further poll.
+            is_needed = step.is_awaited if step else self.iteration.exit_status != 0
+            if is_needed:
+                return True
+        return False
 
     def transcript(self) -> Transcript:
         exchanges = {
@@ -197,6 +230,7 @@ class Playback:
                 )
                 sent_ns = self._client.clock.now_ns()
                 step.outage_status = (await self.pass_on(each, None)).outage_status
+                step.is_awaited = not each.is_abandoned
                 step.first_writes.update(*(message.writes for message in self._client.messages_since(sent_ns)))
                 steps.append(step)
                 if wait_for_work:
@@ -221,35 +255,60 @@ class Playback:
             return request
         raise Diverged(f"the scenario did not get as far as {target.name}")
 
-    async def finish(self, *, after: ScenarioStep, raced: SentStep | None, may_work_be_slow: bool) -> ScenarioEnd:
-        """Pass on all requests after a step, and return how the scenario ends.
+    async def finish(self, sent: SentStep, *, raced: SentStep | None, work_wait: WorkWait | None) -> ScenarioEnd:
+        """Give the scenario the reply to a step, pass on all later requests, and return how the scenario ends.
 
         `raced` is a later step that a race has already sent, with its reply. The scenario gets that reply if it sends
         the same request. A read is sent again instead, because it must see the write before it.
 
-        With `may_work_be_slow`, a worker may still be recovering from a fault, so each step waits longer for the work
-        of the step before it.
+        `work_wait` says how long each later step waits for the work of the step before it.
         """
-        long_wait = WorkWait(self._hang_ns, must_finish=False) if may_work_be_slow else None
+        self._is_after_fault = True
         with suppress(Diverged):  # A scenario that hangs has no exit status, and so has not passed.
-            for step in self._scenario.steps[self._scenario.steps.index(after) + 1 :]:
+            await self._respond_with_retries(sent.request, sent.reply)
+            for step in self._scenario.steps[self._scenario.steps.index(sent.step) + 1 :]:
                 request = await self.take(step)
                 can_send_again = request and step.is_safe
                 if raced and step is raced.step and not can_send_again:
                     if request is None or request.http != raced.request.http:
                         return ScenarioEnd.INCONCLUSIVE
-                    request.respond(raced.reply.response)
+                    await self._respond_with_retries(request, raced.reply)
                 elif request:
-                    await self.pass_on(request, step, work_wait=None if step.is_last else long_wait)
+                    reply = await self.pass_on(request, step, work_wait=None if step.is_last else work_wait)
+                    await self._respond_with_retries(request, reply)
             await self.pass_on_the_rest()
 
         if raced and raced.step not in self.request_by_step:
             return ScenarioEnd.INCONCLUSIVE
         if self.iteration is None or self.iteration.exit_status == 0:  # An operation has no assertions.
             return ScenarioEnd.PASSED
-        if self.has_met_error or self.iteration.has_lost_websocket or self.iteration.abandoned_request:
+        has_write_failed = any(reply.is_error and not request.is_safe for request, reply in self.exchanges_after_fault)
+        if has_write_failed or self.iteration.has_lost_websocket or self.has_given_up:
             return ScenarioEnd.INCONCLUSIVE
         return ScenarioEnd.FAILED
+
+    async def _respond_with_retries(self, request: ScenarioRequest, reply: Reply) -> None:
+        """Give a reply to a request, and to each retry that the scenario sends because we kept it waiting.
+
+        Such a retry must not reach the application, where it could complete what the fault has left undone, or do it
+        twice. Raises Diverged if the scenario hangs.
+        """
+        request.respond(reply.response)
+        iteration = self.iteration
+        while iteration and (request.is_abandoned or iteration.requests) and await self._has_request(iteration):
+            if not self._is_retry(iteration.requests[0], request):
+                return
+            self._retried_by_scenario.add(request)
+            request = iteration.requests.popleft()
+            request.respond(reply.response)
+
+    def _is_retry(self, request: ScenarioRequest, earlier: ScenarioRequest) -> bool:
+        """Return whether a request repeats an earlier one, and cannot be the next step. Its headers may differ."""
+        if request.http is None or earlier.http is None:
+            return False
+        is_same = replace(request.http, headers=earlier.http.headers) == earlier.http
+        next_step = next((step for step in self._scenario.steps if step not in self.request_by_step), None)
+        return is_same and not (next_step and self._fits(request, next_step))
 
     async def pass_on_the_rest(self) -> list[ScenarioRequest]:
         """Pass on whatever comes until the scenario ends, and return that. Raises Diverged if it hangs."""
@@ -277,15 +336,35 @@ class Playback:
         if self._request_count > MAX_REQUESTS:
             raise Diverged(f"it had not finished after {MAX_REQUESTS} requests")
         reply = await client.send(request, replica)
-        self.has_met_error |= reply.is_error
+        if self._is_after_fault:
+            reply = await self._retry_after_error(request, reply, since_ns)
+            self.exchanges_after_fault.append(PassedRequest(request, reply))
         if step and step.is_last:  # No later step needs its work, so answer now. A second `respond` does nothing.
             request.respond(reply.response)
         if step and step.is_async and reply.status == step.status:
             wait = work_wait or WorkWait(client.wait_limit_ns, must_finish=False)
-            await client.wait_for_messages(since_ns, step.work, wait.timeout_ns)
-            if wait.must_finish and (missing := client.missing_since(since_ns, step.work)):
+            if wait.timeout_ns:
+                await client.wait_for_messages(since_ns, step.work, wait.timeout_ns)
+            missing = client.missing_since(since_ns, step.work)
+            if missing and wait.must_finish:
                 raise Diverged(f"{step.name} did not cause {missing[0]}", is_late_work=True)
+            if missing and self._is_after_fault and not step.is_last:
+                self.has_outrun_work = True
         request.respond(reply.response)
+        return reply
+
+    async def _retry_after_error(self, request: ScenarioRequest, reply: Reply, since_ns: int) -> Reply:
+        """Send a request again while it gets an error and has changed nothing, and return its last reply.
+
+        The fault may have left dead connections in a pool. Their errors would end the scenario before its assertions.
+        """
+        client = self._client
+        for retry_count in range(MAX_RETRIES):
+            has_committed = not request.is_safe and any(each.commits for each in client.activity_since(since_ns))
+            if not reply.is_error or reply.is_cut_off or has_committed:
+                break
+            await client.clock.sleep(retry_count * BACKOFF_NS)
+            reply = await client.send(request)
         return reply
 
     async def take(self, step: ScenarioStep) -> ScenarioRequest | None:

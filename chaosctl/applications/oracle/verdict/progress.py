@@ -5,12 +5,23 @@ at which the fault waits does not come.
 """
 
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.applications.records.exploration import Search, TriedRequest
 from chaosctl.applications.records.trials import Trial
 from chaosctl.applications.records.warm_up import KnownRequest, WarmUp
+
+
+def gaps_of_timed_out_scenarios(trials: Iterable[Trial]) -> Iterator[str]:
+    """Yield one gap for all trials in which the scenario's assertions have no result."""
+    names = [trial.name for trial in trials if trial.scenario.has_timed_out]
+    if names:
+        yield (
+            f"The scenario timed out before its assertions in {count_text(len(names), 'trial')}, while chaosctl held a "
+            "response. Raise or remove the timeout of the scenario's HTTP client. "
+            f"The first such trial: {names[0]}."
+        )
 
 
 class PlanProgress:
