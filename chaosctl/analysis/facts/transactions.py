@@ -3,7 +3,8 @@
 A *branch* is one participant's part of a transaction, as in X/Open XA. Whether it committed is taken from the
 participant's own durable events, never from the coordinator's decision.
 
-A `gid` is the global ID of a transaction. A branch is *in doubt* from its prepare until it commits or aborts.
+A `gid` is the global ID of a transaction, which `recording/transaction_ids.py` keeps unique. A branch is *in doubt*
+from its prepare until it commits or aborts.
 
 `settled_by_ns` says which transactions must be finished when the run ends, and which may still be under way.
 """

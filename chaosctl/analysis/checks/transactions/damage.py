@@ -17,7 +17,7 @@ from chaosctl.analysis.facts.node_lifetimes import nodes_with_disk_loss
 from chaosctl.analysis.facts.transactions import branches_of, transactions_of, transfer_id_of
 from chaosctl.analysis.verdict.result import CheckResult, ComparedValue, Damage
 from chaosctl.recording.calls import calls_of
-from chaosctl.recording.event_types.transactions import AcceptedTransfer, Began, Committed, Effects, StepRefused
+from chaosctl.recording.event_types.transactions import AcceptedTransfer, Committed, Effects, StepRefused
 from chaosctl.recording.events import events_of
 from chaosctl.recording.recording import Recording, cached_per_recording
 
@@ -50,14 +50,6 @@ def damaged_amounts(amounts: Iterable[tuple[str, int]], effect: str) -> list[Dam
 
 
 @cached_per_recording
-def reused_gids(recording: Recording) -> set[str]:
-    """Return the IDs that name several transactions, because a coordinator lost its disk and counted from 1 again."""
-    nodes = nodes_with_disk_loss(recording)
-    begin_counts = Counter(event.gid for event in events_of(recording, Began) if event.node in nodes)
-    return {gid for gid, count in begin_counts.items() if count > 1}
-
-
-@cached_per_recording
 def repeated_commits(recording: Recording) -> dict[str, list[Committed]]:
     """Return, by transfer, the commits of the branch that was committed most often, if that was more than once.
 
@@ -67,7 +59,7 @@ def repeated_commits(recording: Recording) -> dict[str, list[Committed]]:
     repeated: dict[str, list[Committed]] = {}
     for branch in branches_of(recording):
         commits = branch.events_of_type(Committed)
-        if len(commits) > 1 and branch.node not in excused_nodes and commits[0].gid not in reused_gids(recording):
+        if len(commits) > 1 and branch.node not in excused_nodes:
             transfer = transfer_id_of(commits[0].gid)
             repeated[transfer] = max(repeated.get(transfer, []), commits, key=len)
     return repeated
@@ -143,7 +135,7 @@ def _intended_effects(recording: Recording, transfers: Collection[str]) -> Effec
 
     intended: Counter[str] = Counter()
     for gid in transfers:
-        if gid not in transactions or gid in reused_gids(recording):
+        if gid not in transactions:
             return None
         legs = accepted.get(gid) or transactions[gid].effects or {}
         # Equal requests cannot be told apart, so we know the response only if they all got the same.
