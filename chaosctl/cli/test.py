@@ -42,6 +42,12 @@ LogNet = Annotated[
 ]
 """Options of Maelstrom that chaosctl does not need."""
 
+JepsenFlag = Annotated[
+    bool, typer.Option("--no-ssh", "--strict-host-key-checking", "--leave-db-running", "--logging-json", hidden=True)
+]
+JepsenLogin = Annotated[str, typer.Option("--username", "--password", "--ssh-private-key", hidden=True)]
+"""Options that Maelstrom inherits from Jepsen, for remote machines and for its own log. They change no test."""
+
 
 def try_node(
     bin_: Annotated[str, _option("PROGRAM", "Your program. More arguments follow after --.", "--bin")],
@@ -52,11 +58,13 @@ def try_node(
         int | None,
         _option(
             "NUMBER",
-            "Number of nodes. As in Maelstrom, names start at n0 with this option, and at n1 without it. Default: 5",
+            "Number of nodes, named from n0. It overrides any names that you give. Default: 5, named from n1",
             min=1,
         ),
     ] = None,
     nodes: Annotated[str | None, _option("NAMES", "Names of the nodes: a,b,c.")] = None,
+    node: Annotated[list[str] | None, _option("NAME", "Name of one node. Can be repeated.", "--node", "-n")] = None,
+    nodes_file: Annotated[Path | None, _option("FILE", "File with the name of one node on each line.")] = None,
     concurrency: Annotated[str, _option("NUMBER", "Number of clients. 2n means two per node. Default: 2n")] = "2n",
     time_limit: Annotated[str, _option("SECONDS", "How long the workload runs. Default: 60")] = "60",
     rate: Annotated[float | None, _option("NUMBER", "Operations per second. Default: 10 per node", min=0)] = None,
@@ -94,6 +102,8 @@ def try_node(
         int, _option("NUMBER", "Repeat the test this many times. Stop at the first failure.", min=1)
     ] = 1,
     log_net: LogNet = False,
+    jepsen_flag: JepsenFlag = False,
+    jepsen_login: JepsenLogin = "",
     print_: Annotated[bool, typer.Option("--print", help="Print these options as an experiment file.")] = False,
     results: Results = Path("results"),
     as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object.")] = False,
@@ -107,7 +117,7 @@ def try_node(
 
     Example: chaosctl test -w broadcast --bin ./node.py --node-count 5 --time-limit 20 --nemesis partition,kill
     """
-    names = _node_names(node_count, nodes)
+    names = _node_names(node_count, nodes_file, nodes, node or [])
     workload_options: dict[str, object] = {
         "topology": topology,
         "keys": key_count,
@@ -138,6 +148,8 @@ def try_node(
     if print_:
         typer.echo(text, nl=False)
         return
+    if jepsen_flag or jepsen_login:
+        typer.echo("Jepsen's options for SSH, --leave-db-running and --logging-json have no effect here.", err=True)
     if log_net:
         typer.echo("chaosctl always records messages. After the run, use: chaosctl report --transcript", err=True)
 
@@ -180,14 +192,23 @@ def _program_words(text: str) -> list[str]:
         raise BadInput(f"--bin {text}: {error}") from error
 
 
-def _node_names(count: int | None, names: str | None) -> list[str]:
-    if count is not None and names is not None:
-        raise BadInput("choose --node-count or --nodes, not both.")
-    if names is not None:
-        return [name.strip() for name in names.split(",")]
+def _node_names(count: int | None, file: Path | None, listed: str | None, single: list[str]) -> list[str]:
+    """Return the nodes of --node-count, or else those of --nodes-file, --nodes and --node, in Jepsen's order."""
     if count is not None:
         return [f"n{number}" for number in range(count)]  # Maelstrom counts from 0 here, but from 1 by default.
-    return ["n1", "n2", "n3", "n4", "n5"]
+    if file is None and listed is None and not single:
+        return ["n1", "n2", "n3", "n4", "n5"]
+    names = [*(_names_in(file) if file else []), *_split_commas(listed or ""), *single]
+    if not names:
+        raise BadInput("--nodes or --nodes-file: name at least one node.")
+    return names
+
+
+def _names_in(file: Path) -> list[str]:
+    try:
+        return file.read_text(encoding="utf-8").split()
+    except (OSError, UnicodeDecodeError) as error:
+        raise BadInput(f"--nodes-file {file}: {error}") from error
 
 
 def _optional_seconds(option: str, text: str | None) -> float | None:

@@ -39,6 +39,22 @@ OPTIONAL_OPERATIONS: dict[str, dict[str, TomlTable]] = {
 }
 """The operations that `--without` accepts for each workload, with the `[workload.options]` that turn them off."""
 
+LEVEL_BY_ELLE_NAME = {
+    "PL-1": "read-uncommitted",
+    "PL-2": "read-committed",
+    "PL-2.99": "repeatable-read",
+    "PL-SI": "snapshot-isolation",
+    "PL-3": "serializable",
+    "conflict-serializable": "serializable",
+    "strong-session-PL-1": "strong-session-read-uncommitted",
+    "strong-session-PL-2": "strong-session-read-committed",
+    "strong-PL-1": "strong-read-uncommitted",
+    "strong-PL-2": "strong-read-committed",
+    "PL-SS": "strict-serializable",
+    "strong-serializable": "strict-serializable",
+}
+"""The other names that Maelstrom's checker Elle has for our isolation levels, in its `elle.consistency-model`."""
+
 MIN_CLIENT_TIMEOUT_S = 1.0
 
 MIN_LATENCIES_PER_TIMEOUT = 10
@@ -109,7 +125,7 @@ def experiment_text(options: MaelstromOptions) -> str:
     sections += [_section("[[faults]]", fault) for fault in timed_faults]
 
     # Only the txn workloads have no fixed checks. As in Maelstrom, --consistency-models applies to them alone.
-    checks = DEFAULT_CHECKS.get(_workload_kind(options), options.consistency_models)
+    checks = DEFAULT_CHECKS.get(_workload_kind(options), _isolation_levels(options))
     sections.append(_section("[expect]", {"verdict": "pass", "checks": checks}))
     if options.availability is not None:
         threshold = {"metric": "availability", "min": _parse_availability(options.availability)}
@@ -191,6 +207,11 @@ def _options_without(workload: str, operation: str) -> TomlTable:
     if operation not in options_by_operation:
         raise BadInput(f"--without: {unknown_name_text('optional operation', operation, tuple(options_by_operation))}")
     return options_by_operation[operation]
+
+
+def _isolation_levels(options: MaelstromOptions) -> list[str]:
+    levels = (LEVEL_BY_ELLE_NAME.get(model, model) for model in options.consistency_models)
+    return list(dict.fromkeys(levels))
 
 
 def _rate(options: MaelstromOptions) -> float:

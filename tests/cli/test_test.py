@@ -81,6 +81,43 @@ def test_transactions_are_strict_serializable_by_default(workload):
     assert load_experiment("-w", workload).expect.checks == ["strict-serializable"]
 
 
+@pytest.mark.parametrize(
+    ("words", "names"),
+    [
+        ("-n a --node b", "a b"),
+        ("-n a --nodes b,c --nodes-file nodes.txt", "d e b c a"),
+        ("--node-count 2 --nodes a,b,c -n d", "n0 n1"),
+    ],
+)
+def test_nodes_are_merged_as_in_jepsen_and_a_count_overrides_them(words, names):
+    Path("nodes.txt").write_text("d\n e \n\n")
+    table = tomllib.loads(print_experiment(*words.split(), "--concurrency", "3n"))
+    assert table["system"]["nodes"] == names.split()
+    assert table["workload"]["clients"] == 3 * len(names.split())
+
+
+def test_jepsens_options_for_remote_machines_change_nothing():
+    words = "--username u --password p --ssh-private-key k --strict-host-key-checking --no-ssh"
+    assert print_experiment(*words.split(), "--leave-db-running", "--logging-json") == print_experiment()
+
+
+@pytest.mark.parametrize(
+    ("models", "checks"),
+    [
+        ("strong-serializable,PL-SS", ["strict-serializable"]),
+        ("conflict-serializable,PL-3,PL-SI", ["serializable", "snapshot-isolation"]),
+        ("PL-1,PL-2,PL-2.99", ["read-uncommitted", "read-committed", "repeatable-read"]),
+        ("strong-PL-1,strong-PL-2", ["strong-read-uncommitted", "strong-read-committed"]),
+        (
+            "strong-session-PL-1,strong-session-PL-2",
+            ["strong-session-read-uncommitted", "strong-session-read-committed"],
+        ),
+    ],
+)
+def test_elles_other_names_select_the_same_levels(models, checks):
+    assert load_experiment("-w", "txn-list-append", "--consistency-models", models).expect.checks == checks
+
+
 def test_each_fault_has_its_own_window():
     # A pause, two kills and three partitions, each after a gap: twelve slots of 2 s. The kills are at 6 s and 10 s.
     table = load_table("--nemesis", "partition,kill,pause", "--time-limit", "24")
@@ -149,7 +186,10 @@ def test_kill_has_quick_restarts_and_a_long_outage():
         (["--latency", "fast"], "--latency"),
         (["--latency-dist", "zipf"], "--latency-dist"),
         (["--availability", "most"], "--availability"),
-        (["--node-count", "3", "--nodes", "a,b"], "not both"),
+        (["--nodes-file", "no-such-file"], "--nodes-file no-such-file"),
+        (["--nodes", ","], "at least one node"),
+        (["-n", "a", "--nodes", "a,b"], "two nodes have the name"),
+        (["-w", "txn-list-append", "--consistency-models", "read-atomic"], "read-atomic"),
         (["-w", "broadcast", "--topology", "star"], "topology"),
         (["-w", "txn-list-append", "--consistency-models", "serialisable"], 'Did you mean "serializable"'),
         (["-w", "echo", "--key-count", "3"], "keys"),

@@ -116,6 +116,16 @@ LEVELS = {
     "strong-session-serializable": Level(
         "Serializable, in an order that respects each session (G2-item-process).", SERIALIZABLE, Order.PROCESS
     ),
+    "strong-read-uncommitted": Level(
+        "Read uncommitted, and writes take effect in an order that respects real time (G0-realtime).",
+        READ_UNCOMMITTED,
+        Order.REALTIME,
+    ),
+    "strong-read-committed": Level(
+        "Read committed, in an order that respects real time (G1c-realtime). Reads may still be stale.",
+        READ_COMMITTED,
+        Order.REALTIME,
+    ),
     "strong-snapshot-isolation": Level(
         "Snapshot isolation, and every transaction sees all that committed before it began (G-single-realtime).",
         SNAPSHOT_ISOLATION,

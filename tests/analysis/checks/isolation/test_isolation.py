@@ -52,7 +52,9 @@ WEAKER_LEVELS = {
     "strong-session-read-committed": ("strong-session-read-uncommitted", "read-committed"),
     "strong-session-snapshot-isolation": ("strong-session-read-committed", "snapshot-isolation"),
     "strong-session-serializable": ("strong-session-snapshot-isolation", "serializable"),
-    "strong-snapshot-isolation": ("strong-session-snapshot-isolation",),
+    "strong-read-uncommitted": ("strong-session-read-uncommitted",),
+    "strong-read-committed": ("strong-read-uncommitted", "strong-session-read-committed"),
+    "strong-snapshot-isolation": ("strong-session-snapshot-isolation", "strong-read-committed"),
     "strict-serializable": ("strong-session-serializable", "strong-snapshot-isolation"),
 }
 """For each level, the next weaker ones that it implies."""
@@ -76,6 +78,15 @@ def test_the_weakest_forbidding_level_names_the_anomaly(anomaly: str, weakest: s
     }
     if weakest in allowing_level:
         assert check_level(text, allowing_level[weakest]).result != "fail"
+
+
+@pytest.mark.parametrize(
+    ("anomaly", "text"), [(name, text) for name, _weakest, text in PLANTED_ANOMALIES if name.endswith("-realtime")]
+)
+def test_the_weak_levels_of_real_time_forbid_only_cycles_without_a_missed_write(anomaly: str, text: str) -> None:
+    assert (check_level(text, "strong-read-uncommitted").result == "fail") == (anomaly == "G0-realtime")
+    is_forbidden = anomaly in ("G0-realtime", "G1c-realtime")
+    assert (check_level(text, "strong-read-committed").result == "fail") == is_forbidden
 
 
 def test_every_anomaly_has_a_planted_history() -> None:
