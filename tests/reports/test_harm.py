@@ -220,6 +220,103 @@ def test_a_later_harmless_fault_does_not_take_the_blame_for_a_crash(judged):
     assert (names(blame.causes), names(blame.earlier)) == ([], ["earlier", "crash", "later"])
 
 
+def paused_service(workload, *, is_stepwise):
+    """Return a run whose only fault lasts from 1000 to 1200. A stepwise run has seen the recovery at 1500."""
+    builder = service(workload, waits_for_recovery=is_stepwise).fault(1000, 1200, "pause", name="pause", targets=["n1"])
+    if is_stepwise:
+        builder.event(1500, "", "step_ended", "runner", fault="pause", has_recovered=True)
+    return builder
+
+
+def claims_a_cause(run):
+    return bool(re.search(", so |ecause of ", screen_of(run).answer))
+
+
+@pytest.mark.rows(quick=2)
+@pytest.mark.parametrize("is_stepwise", [True, False])
+@pytest.mark.parametrize("workload", ["g-set", "key-value"])
+@pytest.mark.parametrize("written_ms", [1300, 1100, 900, 4000])
+def test_a_fault_that_healed_before_a_write_began_has_not_lost_it(judged, written_ms, workload, is_stepwise):
+    builder = paused_service(workload, is_stepwise=is_stepwise)
+    if workload == "key-value":
+        history(builder, f"100 n1 w1; 200 n1 r1; {written_ms} n1 w2; 5000 n1 r1; end n1 r1; end n2 r1")
+    else:
+        builder.call(100, 5, f="add", value=1).call(written_ms, 5, f="add", value=2).call(5000, 5, value=[1])
+        for node in NODES:
+            builder.call(FINAL_MS, 5, node=node, value=[1], final=True)
+    run = judged(builder)
+
+    has_met = written_ms < 1200
+    assert run.verdict.checks["durability"].result == "fail"
+    assert names(blame_of(run).causes) == (["pause"] if has_met else [])
+    assert claims_a_cause(run) == has_met
+    for name in run.verdict.violated:
+        check = run.verdict.checks[name]
+        assert ("pause" in check.why) == any(piece.faults for piece in check.evidence) == has_met, name
+
+
+@pytest.mark.thorough
+def test_a_fault_has_not_lost_a_write_that_was_still_there_after_the_recovery(judged):
+    builder = paused_service("key-value", is_stepwise=True)
+    run = judged(history(builder, "100 n1 w1; 3000 n1 r1; 3100 n2 r1; 5000 n1 r; end n1 r; end n2 r"))
+    assert "durability" in run.verdict.violated
+    assert not blame_of(run).causes
+
+
+@pytest.mark.thorough
+def test_a_fault_that_lost_one_write_is_not_the_cause_of_a_later_loss_too(judged):
+    builder = paused_service("g-set", is_stepwise=True).call(1100, 5, f="add", value=1).call(1400, 5, value=[])
+    builder.call(4000, 5, f="add", value=2).call(5000, 5, value=[])
+    for node in NODES:
+        builder.call(FINAL_MS, 5, node=node, value=[], final=True)
+    run = judged(builder)
+    assert found_anomalies(run)[0].damage.amount == 2
+    assert not claims_a_cause(run)
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    ("operations", "is_cause"),
+    [
+        ("1100 n1 w2; 1300 n2 r1", True),
+        ("4000 n1 w2; 4100 n2 r1", False),
+        ("1100 n1 w3; 1300 n2 r1; 1400 n2 r3; 4000 n1 w2; 4100 n2 r3", False),
+    ],
+    ids=["during", "after", "both"],
+)
+def test_a_fault_explains_only_stale_reads_of_the_writes_that_it_met(judged, operations, is_cause):
+    builder = paused_service("key-value", is_stepwise=True)
+    run = judged(history(builder, f"100 n1 w1; {operations}; 5000 n2 r2; end n1 r2; end n2 r2"))
+    assert run.verdict.violated == ["linearizable"]
+    assert claims_a_cause(run) == is_cause
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(("first_ms", "causes"), [(900, ["pause"]), (3000, [])])
+def test_a_fault_has_not_repeated_a_message_that_came_after_it(judged, first_ms, causes):
+    builder = paused_service("queue", is_stepwise=True).call(first_ms - 100, 5, f="enqueue", value=1)
+    builder.call(first_ms, 5, f="dequeue", value=1).call(4000, 5, f="dequeue", value=1)
+    run = judged(builder, "at-most-once")
+    assert "at-most-once" in run.verdict.violated
+    assert names(blame_of(run).causes) == causes
+    assert claims_a_cause(run) == bool(causes)
+
+    builder.call(6000, 5, f="enqueue", value=2).call(6100, 5, f="dequeue", value=2).call(6200, 5, f="dequeue", value=2)
+    builder.recording.cache.clear()
+    assert not claims_a_cause(judged(builder, "at-most-once"))
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("is_stepwise", [True, False])
+@pytest.mark.parametrize(("exit_ms", "causes"), [(1250, ["pause"]), (4000, [])])
+def test_a_fault_has_not_ended_a_node_that_had_recovered_from_it(judged, exit_ms, causes, is_stepwise):
+    builder = paused_service("echo", is_stepwise=is_stepwise).call(100, 5, node="n1", f="echo", value="a")
+    builder.call(1300, 5, node="n1", f="echo", value="a").event(
+        exit_ms, "n1", "exited", "runner", status=2, expected=False
+    )
+    assert names(blame_of(judged(builder, "progress")).causes) == causes
+
+
 STALE_IN_PARTITION = f"{WRITTEN}; 1300 n2 r1"
 ALL_GONE = "5000 n1 r; 5100 n2 r; end n1 r; end n2 r"
 

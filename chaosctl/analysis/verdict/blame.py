@@ -6,7 +6,8 @@ each fault, so that answer comes early. The fault need not be the one that follo
     write 7     partition     read 7     crash     read nothing     power cut     final read: nothing
                                          ^ blamed
 
-If the run does not show when the damage appeared, no fault is blamed.
+If the run does not show when the damage appeared, no fault is blamed. Nor is one that has not met the lost or missed
+write (`losses.py`).
 """
 
 from contextlib import suppress
@@ -17,7 +18,7 @@ from chaosctl.analysis.facts.effects import EffectsVanished, final_reading, fina
 from chaosctl.analysis.facts.phases import FaultPeriod, Phases
 from chaosctl.analysis.facts.request_flow import first_request
 from chaosctl.analysis.facts.steps import last_restart_before
-from chaosctl.analysis.verdict.losses import faults_between, main_losses
+from chaosctl.analysis.verdict.losses import faults_between, first_stale_read, losses_of, main_losses
 from chaosctl.analysis.verdict.result import CheckResult, Rank, Verdict
 from chaosctl.faults.node_faults import Operator
 from chaosctl.faults.row import FaultRow
@@ -41,6 +42,8 @@ def with_blamed_fault(result: CheckResult, recording: Recording) -> CheckResult:
         fault = None if wrong_ns is None else last_fault_before(wrong_ns, recording)
         if wrong_ns is not None and fault is None and Phases.of(recording).faults:
             return replace(result, why=f"{result.why} The anomaly appeared before any fault.")
+        if fault is not None and is_between_faults(result, recording):
+            return replace(result, why=f"{result.why} The anomaly appeared while no fault was active.")
     if fault is None:
         return result
     first, *others = result.evidence
@@ -49,6 +52,14 @@ def with_blamed_fault(result: CheckResult, recording: Recording) -> CheckResult:
         why=f"{result.why} The anomaly appeared after {describe_blamed(fault, recording)}.",
         evidence=[replace(first, faults=(fault.row.occurrence,)), *others],
     )
+
+
+def is_between_faults(result: CheckResult, recording: Recording) -> bool:
+    """Return whether a failure cites lost or missed writes, and no fault has met any of them."""
+    cited_rows = {row for evidence in result.evidence for row in evidence.operations}
+    misses = filter(None, [*losses_of(recording), first_stale_read(recording)])
+    cited = [miss for miss in misses if any(row.index in cited_rows for row in miss.write.rows)]
+    return bool(cited) and not any(miss.met for miss in cited)
 
 
 def describe_blamed(fault: FaultPeriod, recording: Recording) -> str:
@@ -121,4 +132,10 @@ def _cited_answer_ns(result: CheckResult, recording: Recording) -> int | None:
 
 def first_exit_ns(recording: Recording) -> int | None:
     """Return when a node first exited unexpectedly, without a fault that allows it."""
-    return next((event.time for event in events_of(recording, Exited) if not event.expected), None)
+    event = first_exit(recording)
+    return event.time if event else None
+
+
+def first_exit(recording: Recording) -> Exited | None:
+    """Return the first exit that no fault allows."""
+    return next((event for event in events_of(recording, Exited) if not event.expected), None)

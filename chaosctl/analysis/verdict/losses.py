@@ -7,7 +7,8 @@ does not show that, because another node still has the write:
                           stale                 |----- lost in here ------|
 
 The faults of that time are the *candidates*. If there is only one candidate, it is to blame. In a stepwise run, the
-faults of one step act together, and so count as one cause.
+faults of one step act together, and so count as one cause. If no fault was active, the last one is the candidate,
+because its effect may show late. But that is only a suspicion unless the fault has *met* the write.
 """
 
 from bisect import bisect_right
@@ -31,6 +32,8 @@ class Miss(NamedTuple):
     write: Call
     read: Call
     candidates: tuple[FaultPeriod, ...]
+    met: tuple[FaultPeriod, ...]
+    """The candidates that had not healed when the write began, and that the write is not known to have survived."""
 
 
 @cached_per_recording
@@ -60,7 +63,9 @@ def losses_of(recording: Recording) -> list[Miss]:
             answers = [each for each in answers if each.call.node in nodes]
         if dated := _date_loss(write, answers):
             since_ns, proof = dated
-            losses.append(Miss(write.call, proof, _candidates(recording, since_ns, proof)))
+            candidates = _candidates(recording, since_ns, proof)
+            met = [fault for fault in _not_healed(candidates, write) if not is_step_over(recording, fault, since_ns)]
+            losses.append(Miss(write.call, proof, candidates, tuple(met)))
     return sorted(losses, key=lambda loss: (loss.read.ended_ns, loss.write.last.index))
 
 
@@ -96,8 +101,20 @@ def first_stale_read(recording: Recording) -> Miss | None:
         since_ns = read.call.invoked.time if recording.info.setup.waits_for_recovery else write.call.ended_ns
         candidates = _candidates(recording, since_ns, read.call)
         if not any(fault in losing_faults for fault in candidates):
-            return Miss(write.call, read.call, candidates)
+            return Miss(write.call, read.call, candidates, _not_healed(candidates, write))
     return None
+
+
+def have_met_all_stale_reads(recording: Recording, faults: Sequence[FaultPeriod]) -> bool:
+    """Return whether each stale read misses a write that began before all these faults had healed."""
+    for read in visibility_of(recording).reads:
+        if read.missed and not any(_not_healed(faults, write) for write in read.missed):
+            return False
+    return True
+
+
+def _not_healed(faults: Sequence[FaultPeriod], write: Write) -> tuple[FaultPeriod, ...]:
+    return tuple(fault for fault in faults if fault.end_ns >= write.call.invoked.time)
 
 
 def _stale_reads(recording: Recording) -> Iterator[tuple[Write, Read]]:
@@ -134,6 +151,12 @@ def faults_between(recording: Recording, since_ns: int, until_ns: int) -> tuple[
 def step_of(recording: Recording, fault: FaultPeriod) -> tuple[FaultPeriod, ...]:
     """Return the faults of the step that has this fault, or none if it belongs to no step."""
     return next((step.faults for step in recorded_steps(recording) if fault in step.faults), ())
+
+
+def is_step_over(recording: Recording, fault: FaultPeriod, time_ns: int) -> bool:
+    """Return whether a stepwise run had seen the system recover from this fault before this time."""
+    ends = (step.end for step in recorded_steps(recording) if fault in step.faults)
+    return any(end.has_recovered and end.time < time_ns for end in ends)
 
 
 class _IndexedRead(NamedTuple):

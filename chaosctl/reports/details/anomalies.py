@@ -23,7 +23,13 @@ from chaosctl.analysis.facts.phases import FaultPeriod, Phases
 from chaosctl.analysis.facts.steps import recorded_steps
 from chaosctl.analysis.facts.visibility import visibility_of
 from chaosctl.analysis.metrics.consistency import checked_reads, lost_writes
-from chaosctl.analysis.verdict.blame import blamed_fault, damage_seen_ns, first_exit_ns, last_fault_before
+from chaosctl.analysis.verdict.blame import (
+    blamed_fault,
+    damage_seen_ns,
+    first_exit_ns,
+    is_between_faults,
+    last_fault_before,
+)
 from chaosctl.analysis.verdict.checking import skipped_checks
 from chaosctl.analysis.verdict.gravity import by_gravity, gravity_of
 from chaosctl.analysis.verdict.losses import Miss, faults_between, first_stale_read, main_losses, step_of
@@ -229,8 +235,12 @@ def cause_of_check(recording: Recording, check: CheckResult) -> BlamedFaults:
             return BlamedFaults(step.faults)
 
     seen_ns = damage_seen_ns(check, recording)
-    if seen_ns is not None and last_fault_before(seen_ns, recording) is None:
-        return BlamedFaults(())
+    if seen_ns is not None:
+        last_fault = last_fault_before(seen_ns, recording)
+        if last_fault is None:
+            return BlamedFaults(())
+        if recording.info.has_real_programs and is_between_faults(check, recording):
+            return BlamedFaults(_faults_acting_with(recording, last_fault))
     faults = Phases.of(recording).faults
     # We cannot follow the messages of real programs back from the failure, so any fault may be the cause.
     if recording.info.has_real_programs and len(faults) > 1:

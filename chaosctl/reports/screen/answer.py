@@ -18,7 +18,7 @@ from chaosctl.analysis.facts.phases import FaultPeriod, Phases
 from chaosctl.analysis.facts.visibility import visibility_of
 from chaosctl.analysis.metrics import measures_damage
 from chaosctl.analysis.verdict.checking import skipped_checks
-from chaosctl.analysis.verdict.losses import losses_of
+from chaosctl.analysis.verdict.losses import have_met_all_stale_reads, losses_of
 from chaosctl.faults.fault import Fault
 from chaosctl.faults.node_faults import Crash
 from chaosctl.recording.files.stored_run import StoredRun
@@ -148,9 +148,16 @@ def _explains_all(run: StoredRun, damage: Damage, counted_as: str | None) -> boo
     if not run.recording.info.has_real_programs:
         return True
     blame = blame_of(run)
-    if damage.is_total and counted_as != "lost-writes":  # Only its first case was traced to a fault.
-        return blame.causes == Phases.of(run.recording).faults
-    return not blame.earlier and all(loss.candidates == blame.causes for loss in losses_of(run.recording))
+    if not damage.is_total or counted_as == "lost-writes":
+        return not blame.earlier and all(loss.met == blame.causes for loss in losses_of(run.recording))
+
+    # Only the first case was traced to a fault. The others may have had another one, or come after the healing.
+    if blame.causes != Phases.of(run.recording).faults:
+        return False
+    if counted_as == "stale-reads":
+        return have_met_all_stale_reads(run.recording, blame.causes)
+    healed_ns = max(fault.end_ns for fault in blame.causes)
+    return all(time_ns <= healed_ns for time_ns in sorted(damage.times_ns)[1:])
 
 
 def _first_failed(run: StoredRun, *, is_about_data: bool) -> str:
