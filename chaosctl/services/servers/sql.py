@@ -152,31 +152,28 @@ class SqlSystem(System):
         """Call `work` with a cursor and commit. Raises Rejected if the transaction certainly did not commit.
 
         Every error before COMMIT is definite, because we then never send one. An error in COMMIT is definite only if it
-        is one of `rollbacks`. Any other is raised as it is, and so is indeterminate, even if the connection still
-        works: a node of Galera that loses its peers reports an error, although they may commit the transaction.
+        is one of `rollbacks`, and the server still works. Any other is raised as it is, and so is indeterminate: a node
+        of Galera that loses its peers reports an error, although they may commit the transaction.
         """
         try:
             with client.cursor() as cursor:
                 answer = work(cursor)
         except client.Error as error:
-            raise self._abandon(client, error) from error
+            raise self._rejection(error, is_disconnected=not _roll_back(client)) from error
 
         try:
             client.commit()
         except client.Error as error:
-            if self.error_code(error) in self.rollbacks:
-                raise self._abandon(client, error) from error
+            # If a node of Galera meets a conflict just as it loses its peers, it reports only the conflict. But it then
+            # rejects ROLLBACK too.
+            if self.error_code(error) in self.rollbacks and _roll_back(client):
+                raise self._rejection(error, is_disconnected=False) from error
             raise
         return answer
 
-    def _abandon(self, client: DbConnection, error: Exception) -> Rejected:
-        """Roll back a transaction that has not committed, and return its rejection."""
+    def _rejection(self, error: Exception, *, is_disconnected: bool) -> Rejected:
         code = ErrorCode.TXN_CONFLICT if self.error_code(error) in self.conflicts else ErrorCode.TEMPORARILY_UNAVAILABLE
-        try:
-            client.rollback()
-        except client.Error:  # The server rolls back by itself when the connection is closed.
-            return Rejected(str(error), code, is_disconnected=True)
-        return Rejected(str(error), code)
+        return Rejected(str(error), code, is_disconnected=is_disconnected)
 
 
 def select_column(client: DbConnection, statement: str) -> list[Any]:
@@ -188,6 +185,15 @@ def select_column(client: DbConnection, statement: str) -> list[Any]:
     if rows is None:
         raise Rejected("the query must return exactly one column.")
     return [value for (value,) in rows]
+
+
+def _roll_back(client: DbConnection) -> bool:
+    """Return whether ROLLBACK has worked. If not, the server rolls back by itself when the connection is closed."""
+    try:
+        client.rollback()
+    except client.Error:
+        return False
+    return True
 
 
 def _read_object(cursor: Cursor, key: int) -> list[int] | int | None:

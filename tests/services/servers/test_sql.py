@@ -102,6 +102,16 @@ def failing_connection(kind, code, step):
     return connection
 
 
+def outcome_of_add(kind, connection):
+    """Return the code with which an `add` on this connection is rejected, or UNKNOWN if it is indeterminate."""
+    node = ServerNode(name="n1", names=["n1"], folder="", listening={}, addresses={})
+    driver = SystemDriver(Instructions(ServerRecipe(kind, {}), node, namespaces=[], start_timeout=1, timeout=1))
+    driver.system.connect = lambda: connection
+    with pytest.raises((Rejected, Indeterminate)) as raised:
+        driver.perform({"type": "add", "element": 1})
+    return raised.value.code if raised.type is Rejected else UNKNOWN
+
+
 @pytest.mark.parametrize(
     ("kind", "code", "in_statement", "in_commit"),
     [
@@ -124,10 +134,11 @@ def failing_connection(kind, code, step):
     ],
 )
 def test_only_a_known_rollback_fails_a_commit_and_only_a_conflict_is_no_outage(kind, code, in_statement, in_commit):
-    node = ServerNode(name="n1", names=["n1"], folder="", listening={}, addresses={})
-    for step, expected in (("statement", in_statement), ("commit", in_commit)):
-        driver = SystemDriver(Instructions(ServerRecipe(kind, {}), node, namespaces=[], start_timeout=1, timeout=1))
-        driver.system.connect = MagicMock(return_value=failing_connection(kind, code, step))
-        with pytest.raises(Indeterminate if expected is UNKNOWN else Rejected) as raised:
-            driver.perform({"type": "add", "element": 1})
-        assert getattr(raised.value, "code", UNKNOWN) == expected
+    assert outcome_of_add(kind, failing_connection(kind, code, "statement")) == in_statement
+    assert outcome_of_add(kind, failing_connection(kind, code, "commit")) == in_commit
+
+
+def test_a_conflict_proves_nothing_on_a_node_that_has_lost_its_peers():
+    connection = failing_connection("galera", 1213, "commit")
+    connection.rollback.side_effect = connection.Error(1047, "WSREP has not yet prepared node for application use")
+    assert outcome_of_add("galera", connection) is UNKNOWN
