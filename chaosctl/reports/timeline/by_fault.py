@@ -18,12 +18,14 @@ from typing import NamedTuple
 
 from chaosctl.analysis.facts.phases import FaultPeriod, Phases
 from chaosctl.analysis.facts.steps import RecordedStep, recorded_steps
+from chaosctl.analysis.metrics.consistency import lost_writes
 from chaosctl.recording.event_types.runner import NotRecovered
 from chaosctl.recording.events import events_of
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.recording import Recording
 from chaosctl.reports.details.anomalies import lost_write_times_ns
 from chaosctl.reports.details.blame import blame_of
+from chaosctl.reports.sequence.excerpt.scope import calls_by_row
 from chaosctl.reports.timeline.facts import Fact, facts_of, first_facts, roles_at
 from chaosctl.reports.timeline.steps import (
     StepRow,
@@ -59,7 +61,7 @@ class TimelineEntry:
     is_blamed: bool
     has_failed_to_recover: bool
     lost_count: int
-    """How many of the writes that were acknowledged during this entry were lost, then or later."""
+    """How many of the writes that were acknowledged during this entry, and sent before it healed, were lost."""
     details: Sequence[Fact]
 
     @property
@@ -125,7 +127,7 @@ def fault_timeline_of(run: StoredRun) -> FaultTimeline | None:
     groups = _groups(recording)
     borders_ns = _borders_ns(phases, groups)
     details = _details_between(borders_ns, facts_of(run))
-    lost_counts = Counter(bisect_right(borders_ns, time_ns) for time_ns in lost_write_times_ns(run))
+    lost_counts = _lost_counts(run, groups, borders_ns)
     blamed = {fault.row.occurrence for fault in blame_of(run).causes}
     not_tried = ineffective_faults(recording)
     entries = []
@@ -175,6 +177,21 @@ def _groups(recording: Recording) -> list[_FaultGroup]:
         until_ns = starts_ns[following] if following < len(starts_ns) else phases.end_ns + 1
         groups.append(_FaultGroup([fault], until_ns))
     return groups
+
+
+def _lost_counts(run: StoredRun, groups: Sequence[_FaultGroup], borders_ns: Sequence[int]) -> Counter[int]:
+    """Count the lost writes by the number of their entry. Beside a fault, a later write would seem to be its victim."""
+    counts: Counter[int] = Counter()
+    if not lost_write_times_ns(run):
+        return counts
+    calls = calls_by_row(run.recording)
+    healed_ns = {number: max(fault.end_ns for fault in group.faults) for number, group in enumerate(groups, 1)}
+    for write in lost_writes(run.recording).writes:
+        number = bisect_right(borders_ns, write.time_ns)
+        sent_ns = write.time_ns if write.row_index is None else calls[write.row_index].invoked.time
+        if number in healed_ns and sent_ns <= healed_ns[number]:
+            counts[number] += 1
+    return counts
 
 
 def _has_failed_to_recover(recording: Recording, group: _FaultGroup) -> bool:

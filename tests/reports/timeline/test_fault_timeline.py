@@ -109,6 +109,16 @@ def test_lost_write_is_drawn_and_counted_in_its_step(store):
     assert texts[-2] == "ok: value 1"
 
 
+@pytest.mark.parametrize(("sent_ms", "count"), [(1498, 1), (1502, 0)])
+def test_a_lost_write_stands_beside_a_fault_only_if_it_began_before_the_healing(store, sent_ms, count):
+    builder = RunBuilder(**SERVICE).fault(1000, 1500, targets=["n1"])
+    builder.call(100, 5, f="write", value=[0, 1]).call(sent_ms, 5, f="write", value=[0, 2])
+    for node in ("n1", "n2", "n3"):
+        builder.call(9000, 5, node=node, value=[0, 1], final=True)
+    [entry] = fault_timeline_of(store(builder, failure("durability"))).shown
+    assert entry.lost_count == count
+
+
 def test_timed_faults_claim_no_recovery_and_say_what_was_served_afterwards(store):
     builder = RunBuilder(**SERVICE).fault(1000, 2000, targets=["n1"]).fault(4000, 5000, "pause", targets=["n1"])
     for at_ms in range(0, 6000, 100):
