@@ -43,9 +43,14 @@ LogNet = Annotated[
 """Options of Maelstrom that chaosctl does not need."""
 
 JepsenFlag = Annotated[
-    bool, typer.Option("--no-ssh", "--strict-host-key-checking", "--leave-db-running", "--logging-json", hidden=True)
+    bool,
+    typer.Option(
+        "--no-ssh", "--strict-host-key-checking", "--leave-db-running", "--logging-json", hidden=True, help="No effect."
+    ),
 ]
-JepsenLogin = Annotated[str, typer.Option("--username", "--password", "--ssh-private-key", hidden=True)]
+JepsenLogin = Annotated[
+    str, _option("TEXT", "No effect.", "--username", "--password", "--ssh-private-key", hidden=True)
+]
 """Options that Maelstrom inherits from Jepsen, for remote machines and for its own log. They change no test."""
 
 
