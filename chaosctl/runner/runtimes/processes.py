@@ -42,6 +42,7 @@ from chaosctl.runner.runtimes.stderr_log import StderrExcerpt, read_excerpt
 from chaosctl.runner.runtimes.supervisor import ChildExited, ChildStarted, Forget, Order, Report, Start, Supervisor
 from chaosctl.runner.runtimes.timers import Timers
 from chaosctl.support.errors import RunError
+from chaosctl.support.masking import TokenMask
 from chaosctl.support.process_tree import descendants, is_waiting, signal_group, signal_tree
 
 STARTUP_POLL_S = 0.02
@@ -90,6 +91,7 @@ class Processes:
         self._unread_line_counts: dict[str, int] = {}
         self._stderr_logs: dict[str, _StderrLog] = {}
         self._log_writers: dict[Path, LogWriter] = {}
+        self._tokens = TokenMask()
         self._input_allowed = trio.Event()
         self._input_allowed.set()
         # Background tasks must live as long as the caller's `async with` block, and synchronous methods add to them.
@@ -203,6 +205,12 @@ class Processes:
         log = self._stderr_logs.get(node)
         return StderrExcerpt() if log is None else read_excerpt(log.path, log.offset)
 
+    def mask_in_logs(self, token: str) -> None:
+        """Mask a secret in the logs of all nodes, also where they have printed it already."""
+        if self._tokens.add(token):
+            for writer in self._log_writers.values():
+                writer.mask_written(TokenMask([token]))
+
     def root_pids(self) -> dict[str, int]:
         """Return the ID of each running node's top process, which is the root of its process tree."""
         return {node: process.pid for node, process in tuple(self._running.items()) if process.pid is not None}
@@ -249,7 +257,7 @@ class Processes:
 
     async def _read_output(self, process: _Process, pipes: _NodePipes, lines: LineSplitter, log: Path) -> None:
         """Report stdout and copy stderr to `log`, until both close or DRAIN_TIMEOUT_S after the process exits."""
-        writer = self._log_writers.setdefault(log, LogWriter(log, self.now_ns))
+        writer = self._log_writers.setdefault(log, LogWriter(log, self.now_ns, self._tokens))
         with process.drain_scope:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(writer.copy, pipes.stderr)

@@ -104,6 +104,9 @@ class Runtime(Protocol):
     def stderr_excerpt(self, node: str) -> StderrExcerpt:
         """Return an excerpt of what the node's last incarnation wrote to stderr."""
 
+    def mask_in_logs(self, token: str) -> None:
+        """Mask a secret that a real service has made in the logs of all nodes."""
+
 
 class Launch(msgspec.Struct, frozen=True):
     """How to start one incarnation of a node."""

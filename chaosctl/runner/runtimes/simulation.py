@@ -161,6 +161,9 @@ class Simulation:
         start = self._hosts[node].stderr_start
         return excerpt_of("".join(self._machine(node).stderr[start:]))
 
+    def mask_in_logs(self, token: str) -> None:
+        """Do nothing, because no simulated node logs in."""
+
     def stderr(self, node: str) -> str:
         """Return all that the node wrote to stderr, over all its incarnations."""
         return "".join(self._machine(node).stderr)

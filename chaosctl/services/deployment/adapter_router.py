@@ -5,12 +5,17 @@ as "COMMIT". This router hands the messages of clients to `Traffic` too, so that
 just as for a message between services.
 """
 
-from functools import partial
+from functools import cached_property, partial
+from typing import Any
+
+import msgspec
 
 from chaosctl.faults.network.link import MessageInTransit
 from chaosctl.faults.network.network import RESET
-from chaosctl.runner.cluster.router import DropReason, Envelope, Listener, Router, RoutingFields
+from chaosctl.runner.cluster.router import ENVELOPE_TEMPLATE, DropReason, Envelope, Listener, Router, RoutingFields
 from chaosctl.runner.workloads.clients import Clients
+from chaosctl.services.adapter.premises import PRESUMED
+from chaosctl.services.deployment.proofs import Proofs
 from chaosctl.services.requests.traffic import Traffic
 
 
@@ -19,6 +24,11 @@ class AdapterRouter(Router):
 
     labeller: Traffic | None = None
     """The `Traffic` that labels and logs messages, and shows them to the faults. None if the run has no labels."""
+
+    @cached_property
+    def proofs(self) -> Proofs:
+        """Confirms the outcomes that adapters can only presume."""
+        return Proofs(self._members, self._journal)
 
     def label_with(self, traffic: Traffic) -> None:
         """Let `traffic` label the messages. Call this before the faults are built, because they read `has_labels`."""
@@ -43,6 +53,11 @@ class AdapterRouter(Router):
         """
         if envelope.service_ns is not None:
             self.clients.adapter_answered(envelope.dest, header.in_reply_to, envelope.service_ns)
+            if header.type == "error" and (reply := self._confirmed_reply(envelope)):
+                body = msgspec.json.encode(reply)
+                envelope = msgspec.structs.replace(envelope, body=msgspec.Raw(body))
+                header = msgspec.structs.replace(header, type=reply["type"])
+                line = ENVELOPE_TEMPLATE % (envelope.src.encode(), envelope.dest.encode(), body)
         if self.labeller is None:
             super().send(sender, envelope, header, line)
             return
@@ -58,6 +73,15 @@ class AdapterRouter(Router):
             else:
                 client, msg_id = message.source, header.msg_id
             self.runtime.call_at(now_ns, partial(self.clients.connection_broke, client, msg_id))
+
+    def _confirmed_reply(self, envelope: Envelope) -> dict[str, Any] | None:
+        """Return what to send in place of an error that has a presumed outcome, or None for any other error."""
+        reply = msgspec.json.decode(envelope.body)
+        if PRESUMED not in reply:
+            return None
+        client = self.clients.find_client(envelope.dest)
+        sent_ns = client.pending.sent_ns if client and client.pending else 0  # Or the reply is late, and is dropped.
+        return self.proofs.resolve(reply, sent_ns)
 
     def deliver(self, message: MessageInTransit, line: bytes) -> DropReason | None:
         if message.dest in self.nodes:

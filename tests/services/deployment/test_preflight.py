@@ -12,6 +12,7 @@ from chaosctl.recording.records import Operation
 from chaosctl.services.deployment.preflight import WorkloadPreflight
 from chaosctl.support.errors import RunError
 from tests.conftest import plan_of
+from tests.services.adapter.http.fake_http import create_proofs
 
 EXPERIMENT = """
 name = "adds"
@@ -36,7 +37,9 @@ def test_a_read_must_return_what_its_workload_reads(workload, argument, shape):
         return Operation(index=0, time=0, process=0, type="ok", f=invocation.f, value=[0])
 
     async def run_preflight():
-        await WorkloadPreflight(plan.experiment.system, plan.workload, Mock(complete=answer), Random(1)).run()
+        await WorkloadPreflight(
+            plan.experiment.system, plan.workload, Mock(complete=answer), create_proofs(), Random(1)
+        ).run()
 
     trio.run(run_preflight)
 
@@ -53,7 +56,9 @@ def run_preflight_with(answer):
         return Operation(index=0, time=0, process=0, f=invocation.f, node=node, **answer(node))
 
     async def run_preflight():
-        await WorkloadPreflight(plan.experiment.system, plan.workload, Mock(complete=complete), Random(1)).run()
+        await WorkloadPreflight(
+            plan.experiment.system, plan.workload, Mock(complete=complete), create_proofs(), Random(1)
+        ).run()
         return trio.current_time()
 
     return trio.run(run_preflight, clock=MockClock(autojump_threshold=0))

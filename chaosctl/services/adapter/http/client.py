@@ -19,15 +19,17 @@ import ssl
 import struct
 import threading
 import time
+from base64 import b64encode
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, nullcontext
 from email.message import Message
 from functools import cached_property
 from http.client import HTTP_PORT, HTTPS_PORT
-from http.cookiejar import CookieJar
+from http.cookiejar import CookieJar, DefaultCookiePolicy
 from io import BytesIO
-from urllib.parse import urlsplit
+from typing import Any
+from urllib.parse import unquote_to_bytes, urlsplit
 from urllib.request import Request
 from urllib.response import addinfourl
 
@@ -55,7 +57,7 @@ class HttpClient:
     def __init__(
         self, timeout_s: float, ca_file: str | None = None, hostname: str | None = None, cookies: Cookies | None = None
     ) -> None:
-        self._timeout_s = timeout_s
+        self.timeout_s = timeout_s
         self._ca_file = ca_file
         self._hostname = hostname
         self._cookies = cookies
@@ -73,8 +75,10 @@ class HttpClient:
         parts = urlsplit(url)
         origin = f"{parts.scheme}://{parts.netloc}"
         target = url[len(origin) :] or "/"
-        _credentials, _, host = parts.netloc.rpartition("@")
+        credentials, _, host = parts.netloc.rpartition("@")
         all_headers = {"Host": host, "User-Agent": "chaosctl", "Accept-Encoding": "gzip"}
+        if credentials:
+            all_headers["Authorization"] = _basic_authorization(credentials)
         if self._cookies:
             all_headers.update(self._cookies.header_for(url))
         all_headers.update(headers)
@@ -83,7 +87,7 @@ class HttpClient:
         except ValueError as error:
             raise Rejected(f"{method} {url}: {error}") from error
 
-        connection = self._take_idle(origin) or _Connection(self.open_socket(origin), self._timeout_s)
+        connection = self._take_idle(origin) or _Connection(self.open_socket(origin), self.timeout_s)
         try:
             with STOPWATCH:
                 response = self._round_trip(origin, connection, method, request)
@@ -146,7 +150,7 @@ class HttpClient:
             host = parts.hostname or ""
             default_port = HTTPS_PORT if tls else HTTP_PORT
             with STOPWATCH:  # An overloaded server is slow to accept.
-                sock = socket.create_connection((host, parts.port or default_port), self._timeout_s)
+                sock = socket.create_connection((host, parts.port or default_port), self.timeout_s)
                 sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
                 if tls:
                     sock = tls.wrap_socket(sock, server_hostname=self._hostname or host)
@@ -172,11 +176,26 @@ class HttpClient:
                 self._unserved_connections[origin] -= 1
 
 
+def _basic_authorization(credentials: str) -> str:
+    """Return the header for the "user:password" of a URL (RFC 7617)."""
+    user, _, password = credentials.partition(":")
+    return f"Basic {b64encode(unquote_to_bytes(f'{user}:{password}')).decode()}"
+
+
+class _AnyNodePolicy(DefaultCookiePolicy):
+    """Ignores `Secure` and `Domain`, which describe the site in production, and not the addresses of a run's nodes."""
+
+    def _allow(self, *_arguments: Any, **_keywords: Any) -> bool:
+        return True
+
+    set_ok_domain = return_ok_domain = domain_return_ok = return_ok_secure = _allow
+
+
 class Cookies:
-    """The cookies that a service has set. Clients in any thread may share them."""
+    """The cookies that a service has set, which go to all its nodes. Clients in any thread may share them."""
 
     def __init__(self) -> None:
-        self._jar = CookieJar()  # It works only with the objects of urllib.
+        self._jar = CookieJar(_AnyNodePolicy())  # It works only with the objects of urllib.
         self._lock = threading.Lock()
         self.values: list[str] = []
         """Those of the current cookies, which callers mask in error messages."""

@@ -12,19 +12,24 @@ A *matcher* is a TOML value:
 
 Values are compared as text. Many bodies have a field "status", so only a number means the status of HTTP:
 `{ status = "ok" }` and `{ status = "0" }` look into the body.
+
+If a JSONPath has several matches, all must fit. For `indeterminate`, one is enough, because it leaves a doubt.
 """
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import Any, NamedTuple
 
 from chaosctl.experiment.placeholders import PlaceholderValues, as_text, fill
-from chaosctl.services.adapter.http.json_paths import ABSENT, value_at
+from chaosctl.services.adapter.http.json_paths import matches_at, value_at
 
 MATCHER_KEYS = ("success", "missing", "refused", "indeterminate")
 
 NO_ANSWER = "absent"
 STATUS = "status"
 CONTAINS = "contains"
+
+Quantifier = Callable[[Iterable[bool]], bool]
+"""`all` or `any`."""
 
 
 class Condition(NamedTuple):
@@ -34,14 +39,23 @@ class Condition(NamedTuple):
     template: object
     is_part: bool = False
 
-    def holds(self, body: bytes, document: object, values: PlaceholderValues) -> bool:
+    def holds(self, body: bytes, document: object, values: PlaceholderValues, quantifier: Quantifier = all) -> bool:
         expected = as_text(fill(self.template, values))
         if self.is_part and not self.path:
             return expected.encode() in body
+        matches = matches_at(document, self.path)
+        return bool(matches) and quantifier(self._fits(match, expected) for match in matches)
+
+    def is_denied(self, document: object) -> bool:
+        """Return whether the body has false where true is expected, or the reverse. No other value says "no"."""
+        expected = as_text(self.template)
         actual = value_at(document, self.path)
+        return not self.is_part and isinstance(actual, bool | str) and {expected, as_text(actual)} == {"true", "false"}
+
+    def _fits(self, actual: object, expected: str) -> bool:
         if self.is_part:
-            return actual not in (ABSENT, None) and expected in as_text(actual)
-        return actual is not ABSENT and expected == as_text(actual)
+            return actual is not None and expected in as_text(actual)
+        return expected == as_text(actual)
 
 
 class Alternative(NamedTuple):

@@ -16,6 +16,7 @@ from urllib.parse import quote
 import httptools
 import msgspec
 
+from chaosctl.services.adapter.http.statuses import CANCELLED
 from chaosctl.services.servers.system import WrongProtocol
 
 MAX_RESPONSE_BYTES = 16 * 1024 * 1024
@@ -80,7 +81,7 @@ class RelayOrder(msgspec.Struct, frozen=True):
 
 
 class Response(msgspec.Struct, frozen=True):
-    """A complete answer. The body is decompressed."""
+    """A response whose body is decompressed."""
 
     status: int
     body: bytes
@@ -88,6 +89,10 @@ class Response(msgspec.Struct, frozen=True):
     """By their names in lower case, without Set-Cookie."""
     cookies: list[str]
     """The values of its Set-Cookie headers."""
+    has_length: bool = True
+    """False if only the end of the connection has ended the body, which may therefore be cut short."""
+    node: str = ""
+    """Without a length: the node that has sent it, or "" for a host outside the experiment."""
 
     @property
     def location(self) -> str | None:
@@ -97,7 +102,7 @@ class Response(msgspec.Struct, frozen=True):
     @property
     def is_outage(self) -> bool:
         """Whether the status says that the server could not serve, whatever was asked."""
-        is_busy = self.status in (HTTPStatus.REQUEST_TIMEOUT, HTTPStatus.TOO_MANY_REQUESTS)
+        is_busy = self.status in (HTTPStatus.REQUEST_TIMEOUT, HTTPStatus.TOO_MANY_REQUESTS, CANCELLED)
         return is_busy or self.status >= HTTPStatus.INTERNAL_SERVER_ERROR
 
     @property
@@ -138,6 +143,7 @@ class ResponseReader:
         self._headers: dict[bytes, str] = {}
         self._cookies: list[str] = []
         self._body = bytearray()
+        self._has_length = True
 
     def feed(self, data: bytes) -> None:
         """Take the next bytes, or b"" at the end of the stream.
@@ -219,16 +225,18 @@ class ResponseReader:
             body=_decompress(bytes(self._body), encoding),
             headers=self._headers,
             cookies=self._cookies,
+            has_length=self._has_length,
         )
 
     def _end_of_stream(self) -> None:
         """Complete a body without a declared length, which ends with its connection (section 6.3).
 
-        HTTP cannot tell such a body from one that was cut short.
+        HTTP cannot tell such a body from one that was cut short, so the response says that it had no length.
         """
         is_chunked = "chunked" in self._headers.get(b"transfer-encoding", "").lower()
         if not self._status or is_chunked or b"content-length" in self._headers:
             raise ValueError("the connection was closed without a complete response")
+        self._has_length = False
         self.on_message_complete()
 
 

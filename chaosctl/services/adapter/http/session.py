@@ -6,33 +6,38 @@ A request is a template, and `values` fill its placeholders:
     response = session.send(RequestTemplate("GET", "/kv/{key}"), values)
 
 If the service answers 401, the session forgets the token, and the next request logs in again. `send` never repeats
-a request, not even a GET: it may change something. It only follows the redirects 307 and 308.
+a request, not even a GET: it may change something. It only follows the redirects 307 and 308, and only to the places
+that `redirects.py` permits.
 """
 
 import socket
 import threading
 from contextlib import closing
 from http import HTTPStatus
-from urllib.parse import urljoin, urlsplit
+from urllib.parse import urlsplit
+
+import msgspec
 
 from chaosctl.experiment.placeholders import PlaceholderValues, as_text, fill_text, placeholders
 from chaosctl.services.adapter.http.client import Cookies, HttpClient
-from chaosctl.services.adapter.http.exchange import REDIRECT_STATUSES, Exchange, RequestMismatch
+from chaosctl.services.adapter.http.exchange import Exchange, RequestMismatch
 from chaosctl.services.adapter.http.json_paths import ABSENT, parse_body, suggest_path
 from chaosctl.services.adapter.http.messages import RelayedRequest, Response
-from chaosctl.services.adapter.http.options import HttpOptions, RequestTemplate
+from chaosctl.services.adapter.http.options import HttpOptions, NodeAddress, RequestTemplate
+from chaosctl.services.adapter.http.redirects import Redirects, stop_at_secret
+from chaosctl.services.adapter.http.statuses import FORM_REDIRECT_STATUSES, REDIRECT_STATUSES
+from chaosctl.services.adapter.notices import NOTICES
 from chaosctl.services.adapter.stopwatch import STOPWATCH
 from chaosctl.services.servers.system import Indeterminate, Rejected
-from chaosctl.support.masking import mask_bytes
+from chaosctl.support.masking import MIN_SECRET_BYTES, TokenMask, mask_bytes
 
 MAX_REDIRECTS = 5
 
 MAX_SHOWN_CHARACTERS = 300
 """How much of a body an error message quotes."""
 
-MIN_SECRET_CHARACTERS = 4
-"""A shorter cookie, such as "en" or "1", is no secret. Masking it wherever it occurs would make messages unreadable."""
-
+CREDENTIAL_HEADERS = ("authorization", "proxy-authorization", "cookie")
+"""The headers whose values are secrets, whatever they look like."""
 
 LOGIN_REQUIRED_STATUSES = (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN)
 
@@ -63,10 +68,12 @@ class HttpSession:
         self.ready_url = fill_text(options.ready, node_values)
         ready = urlsplit(self.ready_url)
         self._origin = f"{ready.scheme}://{ready.netloc}"
+        self._address = NodeAddress(str(node_values["name"]), [self._origin])
+        self._redirects = Redirects([self._address, *options.node_addresses], options.allowed)
 
         self._login_lock = threading.Lock()
         self._token: str | None = None
-        self._all_tokens: frozenset[str] = frozenset()  # Expired tokens must be masked too.
+        self._tokens = TokenMask()  # Expired tokens must be masked too.
 
     def send(self, request: RequestTemplate, values: PlaceholderValues, max_redirects: int = MAX_REDIRECTS) -> Response:
         """Fill in a request, send it and follow redirects. Forget the token if the service rejects it."""
@@ -129,8 +136,9 @@ class HttpSession:
         try:
             token = self._token  # Read once: another thread clears it when the service rejects it.
             if token is None:
-                token = self._token = self._log_in(request)
-                self._all_tokens |= {token}
+                token = self._log_in(request)
+                self._keep_secret(token)
+                self._token = token
         except Indeterminate as error:
             raise LoginFailed(error) from error
         finally:
@@ -149,10 +157,24 @@ class HttpSession:
             raise RequestMismatch(f"{exchange.summary}: the token has control characters")
         return " ".join(as_text(token or "").split())  # The token goes into a header, so it must be one line.
 
-    # Keeping secrets out of errors, which go into the results
+    # Keeping secrets out of errors and logs, which go into the results
+
+    def _keep_secret(self, token: str) -> None:
+        """Have the token and the cookies of a login masked, before any request carries them."""
+        # If no request has `{token}`, the login only sets a cookie, and its body may be a whole page.
+        is_sent = any(match["name"] == "token" for match in placeholders(msgspec.to_builtins(self._options)))
+        tokens = [token] if is_sent else []
+        for secret in (*tokens, *self._cookies.values):
+            if self._tokens.add(secret):
+                NOTICES.report_token(secret)
+
+    def _mask(self, data: bytes) -> bytes:
+        return self._tokens.apply(mask_bytes(data))
 
     def describe(self, response: Response) -> str:
         """Return the status and the start of the body, with tokens and cookies masked."""
+        if response.status in FORM_REDIRECT_STATUSES and response.location:
+            return f"status {response.status} to {self._quote(response.location.encode())}"
         return f"status {response.status} {self._quote(response.body)}".rstrip()
 
     def describe_request(self, request: RequestTemplate, values: PlaceholderValues) -> str:
@@ -164,16 +186,14 @@ class HttpSession:
         """Return an exchange whose errors show only the body of a rejection, because any other may hold a secret."""
         answer = self.describe(response) if response.status >= HTTPStatus.BAD_REQUEST else f"status {response.status}"
         summary = f"{toml_key}: {self.describe_request(request, self._node_values)}: {answer}"
-        return Exchange(
-            request, self._node_values, response.status, response.body, parse_body(response.body), lambda: summary
-        )
+        return Exchange(request, self._node_values, response, parse_body(response.body), lambda: summary)
 
     def _quote(self, body: bytes) -> str:
         """Return the start of a body in quotes and without secrets, or "" if it is empty."""
-        text = mask_bytes(body).decode(errors="replace")
-        for secret in (*self._all_tokens, *self._cookies.values):
-            if len(secret) >= MIN_SECRET_CHARACTERS:
-                text = text.replace(secret, "***")
+        text = self._mask(body).decode(errors="replace")
+        for cookie in self._cookies.values:  # The service may have changed them since the login.
+            if len(cookie) >= MIN_SECRET_BYTES:
+                text = text.replace(cookie, "***")
         return text and repr(text[:MAX_SHOWN_CHARACTERS])
 
     # Building requests
@@ -183,25 +203,42 @@ class HttpSession:
     ) -> Response:
         url = self._origin + request.render_path(values)
         body = request.render_body(values)
-        headers = {} if body is None else {"Content-Type": "application/json"}
+        headers = {} if body is None else {"Content-Type": _content_type(body)}
         headers |= self._headers(request.headers, values)
 
-        for _ in range(max_redirects + 1):
-            response = client.send(request.method, url, headers, body)
+        response = client.send(request.method, url, headers, body)
+        node = self._address.node
+        for _ in range(max_redirects):
             if response.status not in REDIRECT_STATUSES or response.location is None:
                 break
-            url = self._through_proxy(urljoin(url, response.location))
+            url, node = self._redirects.target_of(url, response.location)
+            if node:
+                response = client.send(request.method, url, headers, body)
+            else:
+                response = self._send_outside(client.timeout_s, request.method, url, headers, body)
+        if not response.has_length:
+            response = msgspec.structs.replace(response, node=node)
 
         # Forget only the token that this request used. Another thread may have logged in again meanwhile.
         if response.status == HTTPStatus.UNAUTHORIZED and values.get("token") == self._token:
             self._token = None
         return response
 
-    def _through_proxy(self, url: str) -> str:
-        """Return a URL to which faults apply. A direct connection to another node would bypass partitions."""
-        parts = urlsplit(url)
-        address = self._options.proxies.get(parts.netloc, parts.netloc)
-        return parts._replace(netloc=address).geturl()
+    def _send_outside(
+        self, timeout_s: float, method: str, url: str, headers: dict[str, str], body: bytes | None
+    ) -> Response:
+        """Send a request to a host that `system.allow` permits, without cookies or headers with secrets."""
+        if self._has_secret(url.encode()) or self._has_secret(body or b""):
+            raise stop_at_secret(url)
+        public_headers = {name: value for name, value in headers.items() if self._is_public_header(name, value)}
+        with closing(HttpClient(timeout_s, self._options.ca_file)) as client:
+            return client.send(method, url, public_headers, body)
+
+    def _is_public_header(self, name: str, value: str) -> bool:
+        return name.lower() not in CREDENTIAL_HEADERS and not self._has_secret(value.encode())
+
+    def _has_secret(self, data: bytes) -> bool:
+        return self._mask(data) != data
 
     def _headers(self, request_headers: dict[str, str], values: PlaceholderValues) -> dict[str, str]:
         """Return the headers of a request, without those that need a value which this request does not have.
@@ -213,3 +250,12 @@ class HttpSession:
             if all(match["name"] in values for match in placeholders(template)):
                 headers[name] = fill_text(template, values)
         return headers
+
+
+def _content_type(body: bytes) -> str:
+    """Return the type of a request's body. A template that is a text may spell out JSON."""
+    try:
+        msgspec.json.decode(body, type=msgspec.Raw)
+    except msgspec.DecodeError:
+        return "text/plain; charset=utf-8"
+    return "application/json"

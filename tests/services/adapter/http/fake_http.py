@@ -1,5 +1,6 @@
 """Fake HTTP servers that record requests and send prepared responses, and adapter drivers that talk to them."""
 
+import math
 import threading
 import time
 from contextlib import contextmanager, suppress
@@ -7,9 +8,17 @@ from email.message import Message
 from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from socketserver import TCPServer
+from types import SimpleNamespace
 from typing import NamedTuple
 
+import msgspec
+
+from chaosctl.node.messages import INDETERMINATE
+from chaosctl.runner.cluster.member import Member
+from chaosctl.services.adapter.adapter import reply_to
 from chaosctl.services.adapter.driver import Instructions, ProgramRecipe, SystemDriver
+from chaosctl.services.adapter.premises import PRESUMED
+from chaosctl.services.deployment.proofs import Proofs
 from chaosctl.services.servers.system import ServerNode
 
 HANG_UP = 0
@@ -89,23 +98,26 @@ class Handler(BaseHTTPRequestHandler):
         self.end_headers()
         self.wfile.write(body)
 
-    do_DELETE = do_PUT = do_GET  # noqa: N815 - the name that http.server looks for.
+    do_DELETE = do_PUT = do_POST = do_GET  # noqa: N815 - the name that http.server looks for.
 
     def log_message(self, *_):
         pass
 
 
 class RawHandler(Handler):
-    """Answers a GET with the bytes in `raw_response`. Then it closes, or repeats `endless_tail` if there is one."""
+    """Responds with the bytes in `raw_response`. Then it closes, or repeats `endless_tail` if there is one."""
 
     def do_GET(self):
         service = self.server.service
+        self.rfile.read(int(self.headers.get("Content-Length", 0)))
         self.close_connection = True
         with suppress(OSError):  # The client has hung up.
             self.wfile.write(service.raw_response)
             while service.endless_tail:
                 self.wfile.write(service.endless_tail)
                 time.sleep(TRICKLE_S)
+
+    do_PUT = do_GET  # noqa: N815 - the name that http.server looks for.
 
 
 @contextmanager
@@ -127,13 +139,14 @@ def serve(handler=Handler, server_class=ThreadingHTTPServer, tls=None):
             server.shutdown()
 
 
-def create_driver(port, read=None, write=None, scheme="http", timeout_s=20, **options):
+def create_driver(port, read=None, write=None, scheme="http", timeout_s=20, ready="/health", **options):
     """Return the driver of n1, one of three nodes.
 
     `read` and `write` replace keys of these OPERATIONS. `options` are further keys of `[system.service]`.
     """
-    operations = OPERATIONS | {"read": OPERATIONS["read"] | (read or {}), "write": OPERATIONS["write"] | (write or {})}
-    options |= {"ready": f"{scheme}://127.0.0.1:{port}/health", "operations": operations}
+    operations = OPERATIONS | options.get("operations", {})
+    operations |= {"read": OPERATIONS["read"] | (read or {}), "write": OPERATIONS["write"] | (write or {})}
+    options |= {"ready": f"{scheme}://127.0.0.1:{port}{ready}", "operations": operations}
     names = ["n1", "n2", "n3"]
     node = ServerNode(
         name="n1",
@@ -144,3 +157,23 @@ def create_driver(port, read=None, write=None, scheme="http", timeout_s=20, **op
     )
     instructions = Instructions(ProgramRecipe(options), node=node, namespaces=[], start_timeout=1, timeout=timeout_s)
     return SystemDriver(instructions)
+
+
+def create_proofs():
+    """Return the evidence of a run on three nodes, whose preflight is over and has shown nothing."""
+    members = {name: Member(name, state="up") for name in ("n1", "n2", "n3")}
+    return Proofs(SimpleNamespace(names=tuple(members), by_name=members), SimpleNamespace(has_begun=True))
+
+
+def reply_of(driver, operation, proofs=None, sent_ns=0):
+    """Perform an operation, and return the reply that its client gets."""
+    reply = msgspec.to_builtins(reply_to(operation, driver, math.inf)) | {"in_reply_to": 1}
+    return (proofs or create_proofs()).resolve(reply, sent_ns) if PRESUMED in reply else reply
+
+
+def outcome_of(driver, operation, proofs=None):
+    """Perform an operation, and return whether it is "ok", "failed" or "indeterminate"."""
+    reply = reply_of(driver, operation, proofs)
+    if reply["type"] != "error":
+        return "ok"
+    return "indeterminate" if reply.get(INDETERMINATE) else "failed"

@@ -4,7 +4,14 @@ import json
 
 import pytest
 
-from chaosctl.services.adapter.http.json_paths import ABSENT, ids_or_count_at, suggest_path, value_at
+from chaosctl.services.adapter.http.json_paths import (
+    ABSENT,
+    elements_at,
+    ids_or_count_at,
+    list_at,
+    suggest_path,
+    value_at,
+)
 
 DOCUMENT = {"a.b": 5, "a|b": 5, "items": [{"id": 1, "n": 4}, "[{", {"id": 2, "n": "5", "text": "NQ==", "all": [7, 8]}]}
 
@@ -45,3 +52,18 @@ def test_the_suggested_path_finds_the_value_at_any_key(key):
     document = {key: [5]}
     hint = suggest_path(document, "value", lambda value: value == 5)
     assert value_at(document, json.loads(hint.removeprefix(" Did you mean extract = ").removesuffix("?"))) == 5
+
+
+@pytest.mark.parametrize("count", [0, 1, 3])
+def test_a_list_has_all_matches_however_many_there_are(count):
+    ids = list(range(count))
+    document = {"items": [{"id": each} for each in ids], "pages": [{"ids": ids[:2]}, {"ids": ids[2:]}]}
+    for path in ("$.items[*].id", "$..id", "items.*.id", "$.pages[*].ids", "pages.*.ids", "$.pages[*].ids[*]"):
+        assert elements_at(document, path) == ids, path
+    assert list_at(document, "$.pages[*].ids") == [ids[:2], ids[2:]]
+    assert elements_at({"error": "timeout"}, "$.items[*].id") is ABSENT
+
+
+@pytest.mark.parametrize(("versions", "value"), [([5], 5), ([5, 5], 5), ([5, 6], ABSENT), ([], ABSENT)])
+def test_matches_are_one_value_only_if_they_are_equal(versions, value):
+    assert value_at({"versions": versions}, "$.versions[*]") == value

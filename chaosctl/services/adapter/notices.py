@@ -1,0 +1,19 @@
+"""Lets the code below an adapter's `System` tell the runner something while it sends a request."""
+
+from collections.abc import Callable
+
+from chaosctl.services.adapter.guard import GuardNotice
+
+
+class _Notices:
+    """The adapter sets both functions before it starts its node. Each returns when the runner is sure to get it."""
+
+    def __init__(self) -> None:
+        self.report_connection: Callable[[GuardNotice, str], None] = lambda _notice, _address: None
+        """Takes what a request has to do with an address outside the experiment, and that address."""
+        self.report_token: Callable[[str], None] = lambda _token: None
+        """Takes a secret that a login has returned, so that the runner masks it in the logs of all nodes."""
+
+
+NOTICES = _Notices()
+"""Those of this adapter's node."""

@@ -1,0 +1,73 @@
+"""What must be true for a response to prove its outcome, if only the runner can know that.
+
+An adapter sees one response at a time. It does not know which faults are active, or what the preflight has found at
+another node. So if an outcome rests on such a *premise*, the adapter replies that it is indeterminate, and attaches the
+outcome that it presumes. The runner puts that in its place if all premises hold (deployment/proofs.py).
+
+    response                         presumed outcome      premise
+    200 "17", without a length       the value is 17       WholeBody: no fault has cut "170" short
+    303 to /notes/7                  the write is done     KnownShape: such a write was read back
+    200 {"header": ...} to a cas     it was refused        KnownShape: a cas that had to fail got this
+"""
+
+import threading
+from typing import Any, Literal
+
+import msgspec
+
+PRESUMED = "presumed"
+"""The field of an error that holds a `Presumption`."""
+
+
+class WholeBody(msgspec.Struct, frozen=True, tag=True):
+    """A body that has ended with its connection is whole. HTTP cannot tell it from one that was cut (RFC 9112, 6.3)."""
+
+    node: str
+    """The node that has responded, which is another one after a redirect."""
+    is_empty: bool
+
+
+class KnownShape(msgspec.Struct, frozen=True, tag=True):
+    """The preflight has shown what responses of this shape mean for this operation.
+
+    It proves a "success" by reading the write back, and a "refusal" by provoking one. A response is "usual" if the
+    service has sent one like it before any fault.
+    """
+
+    operation: str
+    meaning: Literal["success", "refusal", "usual"]
+    shape: str
+
+
+class OutcomeDoubt(msgspec.Struct, frozen=True):
+    """A premise, and the error to record if it does not hold."""
+
+    premise: WholeBody | KnownShape
+    why: str
+    status: int = 0
+    """As in `Operation`."""
+
+
+class Presumption(msgspec.Struct, frozen=True):
+    """The reply to a client if none of the `doubts` remains."""
+
+    reply: dict[str, Any]
+    doubts: list[OutcomeDoubt]
+
+
+class _Doubts(threading.local):
+    """Collects the doubts about the operation that the current thread performs."""
+
+    def __init__(self) -> None:
+        self._doubts: list[OutcomeDoubt] = []
+
+    def add(self, premise: WholeBody | KnownShape, why: str, status: int = 0) -> None:
+        self._doubts.append(OutcomeDoubt(premise, why, status))
+
+    def take(self) -> list[OutcomeDoubt]:
+        doubts, self._doubts = self._doubts, []
+        return doubts
+
+
+DOUBTS = _Doubts()
+"""One object for all threads. As a `threading.local`, it keeps separate doubts for each of them."""
