@@ -19,7 +19,7 @@ jobs:
       CHAOSCTL_ENGINE: required
     steps:
       - run: apt-get update && apt-get install --yes curl git make nodejs npm procps python3-venv
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v5
       - run: git config --global --add safe.directory "$PWD"
       - run: make browser servers engine
       - run: apt-get install --yes galera-4 rabbitmq-server rsync zookeeper

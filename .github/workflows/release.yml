@@ -25,21 +25,21 @@ jobs:
       options: --init --privileged --shm-size 4g  # Some faults need network namespaces and small disks.
     steps:
       - run: apt-get update && apt-get install --yes bzip2 curl git make nodejs npm procps python3-venv
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v5
       - run: git config --global --add safe.directory "$PWD"
       - run: make browser servers engine
       - run: apt-get install --yes galera-4 rabbitmq-server rsync zookeeper
       - name: Take NATS from Debian 13, because `sync_interval` needs 2.10
         run: sed -i s/bookworm-updates/trixie/ /etc/apt/sources.list.d/debian.sources && apt-get update && apt-get install --yes nats-server/trixie
-      - uses: mamba-org/setup-micromamba@v2  # For old versions of some programs, and for other versions of Python.
+      - uses: mamba-org/setup-micromamba@v3  # For old versions of some programs, and for other versions of Python.
       - run: make release-check ${{ matrix.steps }}
   packages:
     if: github.ref_type == 'tag'
     runs-on: ubuntu-latest
     timeout-minutes: 15
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-python@v5
+      - uses: actions/checkout@v5
+      - uses: actions/setup-python@v6
         with: { python-version: "3.11" }
       - name: Build the sdist, and the wheel from it
         run: pip install build && python -m build
@@ -49,5 +49,5 @@ jobs:
         run: pip install dist/*.whl && cd "$(mktemp -d)" && chaosctl run raft/crash && chaosctl report --html
       - name: The tag names the version of the wheel
         run: ls "dist/chaosctl-${GITHUB_REF_NAME#v}-py3-none-any.whl"
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v6
         with: { name: packages, path: dist/ }

@@ -19,7 +19,7 @@ jobs:
       CHAOSCTL_ENGINE: required
     steps:
       - run: apt-get update && apt-get install --yes curl git make nats-server nodejs procps python3-venv rabbitmq-server
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v5
       - run: make browser servers engine
       - run: make lint test
       - run: make test LEVEL=thorough
@@ -27,9 +27,9 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 45
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v5
         with: { path: "我的 项目" }
-      - uses: actions/setup-python@v5
+      - uses: actions/setup-python@v6
         with: { python-version: "3.15" }
       - run: make demo test
         working-directory: "我的 项目"
@@ -37,8 +37,8 @@ jobs:
     runs-on: macos-latest
     timeout-minutes: 45
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-python@v5
+      - uses: actions/checkout@v5
+      - uses: actions/setup-python@v6
         with: { python-version: "3.12" }
       - run: brew install postgresql@17 redis
       - run: make demo
@@ -55,8 +55,8 @@ jobs:
       run: { shell: bash }  # PowerShell would ignore the failure of any command but the last of a step.
     steps:
       - run: git config --global core.autocrlf false  # Some tests compare files byte for byte.
-      - uses: actions/checkout@v4
-      - uses: actions/setup-python@v5
+      - uses: actions/checkout@v5
+      - uses: actions/setup-python@v6
         with: { python-version: "3.12" }
       - run: python -m pip install --constraint requirements-dev.txt --editable ".[dev]"
       - run: chaosctl run --simulate raft/crash && chaosctl report --html
@@ -66,9 +66,9 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 15
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-python@v5
+      - uses: actions/checkout@v5
+      - uses: actions/setup-python@v6
         with: { python-version: "3.11" }
       - run: make site
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v6
         with: { name: site, path: build/site/ }

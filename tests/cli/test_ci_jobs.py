@@ -111,6 +111,13 @@ def test_no_input_becomes_part_of_a_script():
     assert [step for step in ACTION["runs"]["steps"] if "${{" in step.get("run", "")] == []
 
 
+def test_every_action_runs_on_node_24():
+    first_versions = {"checkout": 5, "setup-python": 6, "upload-artifact": 6, "setup-micromamba": 3}
+    for file in (ROOT / "action.yml", PAGE, *ROOT.glob(".github/workflows/*.yml")):
+        for action, version in re.findall(r"uses: [\w-]+/([\w-]+)@v(\d+)", file.read_text("utf-8")):
+            assert int(version) >= first_versions[action], (file.name, action)
+
+
 def test_the_page_has_a_valid_job_and_every_input():
     inputs_on(PAGE)
     assert [name for name in ACTION["inputs"] if f"\n| `{name}` |" not in PAGE.read_text("utf-8")] == []
