@@ -60,6 +60,7 @@ def _document(results: Iterable[Element], errors: Mapping[str, str]) -> str:
         SubElement(case, "error", message="not run", type="verdict").text = "\n".join(map(printable, why.splitlines()))
     for element in (suites, *suites):
         element.attrib |= {counter: str(len(list(element.iter(tag)))) for tag, counter in COUNTER_BY_ELEMENT.items()}
+    del suites.attrib["skipped"]  # Jenkins's xUnit plugin rejects a file that has it here (its schema junit-10.xsd).
     indent(suites)
     return '<?xml version="1.0" encoding="UTF-8"?>\n' + tostring(suites, encoding="unicode") + "\n"
 

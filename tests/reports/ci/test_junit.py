@@ -39,8 +39,24 @@ def test_one_case_per_check_and_threshold(store):
 def test_totals_match_the_cases(store):
     suites = render_and_parse(store(*failed_run()))
     for element in (suites, suites.find("testsuite")):
-        counts = {name: element.get(name) for name in ("tests", "failures", "errors", "skipped")}
-        assert counts == {"tests": "6", "failures": "3", "errors": "0", "skipped": "2"}
+        counts = {name: element.get(name) for name in ("tests", "failures", "errors")}
+        assert counts == {"tests": "6", "failures": "3", "errors": "0"}
+    assert suites.find("testsuite").get("skipped") == "2"
+
+
+@pytest.mark.thorough
+def test_jenkins_knows_every_attribute_and_finds_those_that_it_requires(store):
+    """Its xUnit plugin validates a file against junit-10.xsd, and rejects it for a single unknown attribute."""
+    counts = {"name", "tests", "failures", "errors"}
+    required = {"testsuite": counts, "testcase": {"name"}, "property": {"name", "value"}}
+    optional = {"testsuites": {*counts, "time"}, "testsuite": {"skipped", "time"}, "testcase": {"classname", "time"}}
+    optional |= {outcome: {"message", "type"} for outcome in ("failure", "error", "skipped")}
+
+    document = junit.render([store(*failed_run())], {"broken.toml": "It is invalid."})
+
+    for element in ET.fromstring(document).iter():  # noqa: S314 - our own document.
+        needed = required.get(element.tag, set())
+        assert needed <= set(element.attrib) <= needed | optional.get(element.tag, set()), element.tag
 
 
 @pytest.mark.thorough
