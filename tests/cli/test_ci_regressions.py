@@ -1,4 +1,4 @@
-"""The file that docs/ci.md recommends fails regressions of a real service, and no harmless commit."""
+"""The schedules that docs/ci.md recommends fail the bugs of real services, and no harmless commit."""
 
 import re
 import shutil
@@ -35,8 +35,13 @@ COMMITS = {
 }
 
 
+def schedule_that_begins_with(words):
+    [schedule] = re.findall(rf"```text\n({words}.*?)```", PAGE.read_text("utf-8"), re.DOTALL)
+    return schedule
+
+
 def create_project(folder):
-    [recommended] = re.findall(r"```text\n(wait_for_recovery = true\n.*?)```", PAGE.read_text("utf-8"), re.DOTALL)
+    recommended = schedule_that_begins_with("# For a service with a `leader` request")
     (folder / "chaos").mkdir()
     (folder / "chaos/store.toml").write_text(recommended + SERVICE)
     shutil.copy(Path(__file__).with_name("replicated_store.py"), folder / "chaos/store.py")
@@ -73,6 +78,20 @@ def test_the_recommended_job_fails_exactly_the_regressions(commit, main_branch, 
 
     assert exit_code == (0 if commit == "harmless" else 1), output
     assert re.search(finding, output), output
+
+
+@pytest.mark.parametrize(("file", "expected"), [("kvd.toml", 1), ("majority.toml", 0)])
+def test_the_schedule_without_a_leader_finds_the_bug_of_the_example_and_passes_its_fix(file, expected, tmp_path):
+    assert CliRunner().invoke(app, "new service").exit_code == 0
+    (tmp_path / "chaos").mkdir()
+    shutil.copy("kvd.py", tmp_path / "chaos")
+    schedule = schedule_that_begins_with("wait_for_recovery")
+    (tmp_path / "chaos" / file).write_text(Path(file).read_text().replace("[system]\n", f"{schedule}[system]\n"))
+
+    exit_code, output = run_job(tmp_path, "--all")
+
+    assert exit_code == expected, output
+    assert bool(re.search(r"✗ linearizable", output)) == bool(expected), output
 
 
 def test_without_root_and_fuse_the_job_stops_with_what_to_install_or_remove(tmp_path, monkeypatch):

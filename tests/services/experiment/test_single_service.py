@@ -8,9 +8,11 @@ import os
 
 import pytest
 
+from chaosctl.experiment.guarantees import PROMISES, promises_for
 from chaosctl.experiment.load import load
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.runner.catalogue import catalogue
+from chaosctl.services.experiment.workloads import INTERFACES
 from chaosctl.support.errors import BadInput
 from tests.services.experiment.service_files import READ, WRITE, assert_survives_a_dump, service_file
 
@@ -104,6 +106,29 @@ def test_the_operations_decide_the_workload_and_its_checks(operations, workload,
     experiment = load(service_file(operations), catalogue())
     assert (experiment.workload.kind, experiment.expect.checks) == (workload, checks)
     assert_survives_a_dump(experiment)
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("workload", INTERFACES)
+@pytest.mark.parametrize("leader", ["", 'leader = { get = "/leader" }'], ids=["no leader", "leader"])
+def test_own_faults_get_the_checks_of_the_default_plan_with_every_promise(workload, leader):
+    operations = ""
+    for name, arguments in INTERFACES[workload].arguments_by_operation.items():
+        path = "".join(f"/{{{argument}}}" for argument in arguments)
+        operations += f'{name} = {{ post = "/{name}{path}" }}\n'
+
+    def checks_with(lines):
+        top_level = f'workload.kind = "{workload}"\n{lines}'
+        text = service_file(operations, top_level=top_level, service_keys=leader, duration=None)
+        # Only a fault that waits for a failover can show that it completes.
+        return set(load(text, catalogue()).expect.checks) - {"failover-completes"}
+
+    promises = [name for name in promises_for(workload) if leader or not PROMISES[name].is_about_leaders]
+    crash = 'faults = [{ kind = "crash", target = "n1", at = "1s", duration = "1s" }]'
+    for promise in ["", *(f'expect.promise = "{name}"' for name in promises)]:
+        of_default_plan = checks_with(promise)
+        for own_faults in ("faults = []", crash, f"{crash}\nwait_for_recovery = true"):
+            assert checks_with(f"{promise}\n{own_faults}") == of_default_plan, (promise, own_faults)
 
 
 @pytest.mark.parametrize(
