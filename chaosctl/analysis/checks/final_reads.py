@@ -12,10 +12,14 @@ reads that began after the last update count as final.
 from msgspec.structs import replace
 
 from chaosctl.analysis.facts.damaged_files import damaged_nodes
+from chaosctl.analysis.facts.visibility import visibility_of
+from chaosctl.analysis.verdict.advice import still_settling
 from chaosctl.analysis.verdict.result import CheckResult, passed, untested
-from chaosctl.recording.calls import Call
+from chaosctl.recording.calls import Call, successful_calls
+from chaosctl.recording.events import json_key
 from chaosctl.recording.files.verdict_document import Overdue
 from chaosctl.recording.recording import Recording
+from chaosctl.support.units import NS_PER_S
 
 
 def no_final_read() -> CheckResult:
@@ -30,6 +34,8 @@ def overdue_in_final_read(recording: Recording, read: Call, since_ns: int, findi
     `since_ns` is when the update was made. `verdict.liveness` later fails the check if the update had enough time to
     reach all replicas before the read. Otherwise it tells the user which period to extend.
     """
+    if lagging := why_still_lagging(recording):
+        return lagging
     info = recording.info
     # An update may be acknowledged after the read began. Then it had no time to spread, and not a negative time.
     waiting_since_ns = min(since_ns, read.invoked.time)
@@ -40,6 +46,15 @@ def overdue_in_final_read(recording: Recording, read: Call, since_ns: int, findi
     nodes = tuple(sorted(info.nodes))
     waiting = Overdue(waiting_since_ns, nodes, info.timing.settle_needed_ns, until_ns=last_missing_ns)
     return replace(finding, overdue=waiting)
+
+
+def why_still_lagging(recording: Recording) -> CheckResult | None:
+    """Return an unknown result if the lag of the reads may explain all that the final reads lack."""
+    visibility = visibility_of(recording)
+    if not (visibility.lag_ns and visibility.pending) or visibility.lost or visibility.unreplicated:
+        return None
+    lag_s = visibility.lag_ns / NS_PER_S
+    return still_settling(recording, f"The final reads lack recent writes, but reads lagged by up to {lag_s:.3g} s.")
 
 
 def result_of_prefix(reads: list[Call]) -> CheckResult:
@@ -69,6 +84,12 @@ def final_reads_of(recording: Recording, adds: list[Call], reads: list[Call]) ->
         finals = [read for read in reads if read.invoked.index > last_add_row]
     last_by_node = {read.last.node: read for read in finals}
     return list(last_by_node.values())
+
+
+def last_final_reads_of_keys(recording: Recording) -> list[Call]:
+    """Return each node's last final read of each key. Final reads that lag are repeated, and only the last counts."""
+    finals = successful_calls(recording, "read", final=True)
+    return list({(read.node, json_key(read.invoked.value)): read for read in finals}.values())
 
 
 def unread_nodes(recording: Recording, finals: list[Call]) -> set[str]:

@@ -8,6 +8,7 @@ had its settle time, both after the write and after the last fault:
                                                    a final read here:    a final read here:
                                                    pending               lost
 
+If the reads of a service have lagged (`lag.py`), any write can be on its way, and the settle time grows by that lag.
 While the system is still working off a backlog, no time is enough.
 """
 
@@ -17,16 +18,8 @@ from chaosctl.analysis.facts.backlogs import is_backlog_draining
 from chaosctl.analysis.facts.overloads import saturated_spans
 from chaosctl.analysis.facts.phases import Phases
 from chaosctl.analysis.facts.visibility.accesses import Visibility, Write, kept_somewhere, last_final_reads
+from chaosctl.analysis.facts.visibility.lag import longest_lag_ns, settle_time_ns
 from chaosctl.recording.recording import Recording
-from chaosctl.support.units import NS_PER_S
-
-DEFAULT_SETTLE_NS = NS_PER_S
-"""The settle time of a system that declares none. A healthy replica on the same machine needs far less."""
-
-
-def settle_time_ns(recording: Recording) -> int:
-    """Return how long a write may need to reach every replica."""
-    return recording.info.timing.settle_needed_ns or DEFAULT_SETTLE_NS
 
 
 def may_be_on_their_way(recording: Recording, visibility: Visibility, writes: set[Write]) -> set[Write]:
@@ -45,7 +38,10 @@ def may_be_on_their_way(recording: Recording, visibility: Visibility, writes: se
 
 def with_pending(recording: Recording, visibility: Visibility) -> Visibility:
     """Move the lost writes that had too little time to arrive to `pending`."""
-    candidates = may_be_on_their_way(recording, visibility, visibility.lost)
+    if not visibility.lost:
+        return visibility
+    lag_ns = longest_lag_ns(recording, visibility)
+    candidates = visibility.lost if lag_ns else may_be_on_their_way(recording, visibility, visibility.lost)
     if not candidates:
         return visibility
     pending = set()
@@ -57,12 +53,12 @@ def with_pending(recording: Recording, visibility: Visibility) -> Visibility:
         recent = {
             write
             for write in read.missed
-            if read_ns - max(write.call.ended_ns, calm_since_ns) < settle_time_ns(recording)
+            if read_ns - max(write.call.ended_ns, calm_since_ns) < settle_time_ns(recording, lag_ns)
         }
         if recent and visibility.is_guess:  # A sum does not show which increments it lacks, so they may be the newest.
             recent = {write for write in candidates if write.key == read.key}
         pending |= recent & candidates
-    return replace(visibility, lost=visibility.lost - pending, pending=pending)
+    return replace(visibility, lost=visibility.lost - pending, pending=pending, lag_ns=lag_ns)
 
 
 def _calm_since_ns(recording: Recording, now_ns: int) -> int:

@@ -10,6 +10,7 @@ With several leaders or none, no copy outranks the others, so the same holds for
 
 from collections import defaultdict
 from dataclasses import replace
+from operator import attrgetter
 
 from chaosctl.analysis.facts.leadership import terms_of
 from chaosctl.analysis.facts.visibility.accesses import Read, Visibility, Write, hashable_set, last_final_reads
@@ -18,7 +19,7 @@ from chaosctl.recording.recording import Recording
 
 def with_unreplicated(recording: Recording, visibility: Visibility) -> Visibility:
     """Move the lost writes that the only leader, or else most nodes, still have to `unreplicated`."""
-    finals = [read for read in visibility.reads if read.call.invoked.final]
+    finals = sorted(last_final_reads(visibility.reads), key=attrgetter("invocation_index"))
     if not visibility.lost or not finals:
         return visibility
     leader = _only_leader(recording, finals)
