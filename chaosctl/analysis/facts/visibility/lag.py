@@ -36,7 +36,7 @@ def longest_lag_ns(recording: Recording, visibility: Visibility) -> int:
 
 
 def are_reads_frozen(recording: Recording, visibility: Visibility) -> bool:
-    """Return whether writes were acknowledged since the last fault, and no read has shown any of them.
+    """Return whether writes were acknowledged since the last fault, and reads have shown only older ones.
 
     The run then gives no measure of the lag, which may be longer than the run, as with a cache or the replay of a log.
     """
@@ -44,14 +44,14 @@ def are_reads_frozen(recording: Recording, visibility: Visibility) -> bool:
     reads = [read for read in visibility.reads if read.call.invoked.time >= since_ns]
     if not reads:
         return False
-    first_index = reads[0].call.last.index
-    writes = [each for each in visibility.writes if each.call.outcome == "ok" and each.invocation_index > first_index]
-    if not writes:
+    new_writes = {write for write in visibility.writes if write.invocation_index > reads[0].call.last.index}
+    if not any(write.call.outcome == "ok" for write in new_writes):
         return False
     if visibility.is_guess:  # A sum shows an increment only by changing.
         sums = {(read.call.node, read.key, *read.values) for read in reads}
         return len(sums) == len({(read.call.node, read.key) for read in reads})
-    return _returned_by(reads).isdisjoint((write.key, write.value) for write in writes)
+    # A damaged value belongs to no write, but it too shows that the reads move on.
+    return _returned_by(reads) <= {(write.key, write.value) for write in visibility.writes if write not in new_writes}
 
 
 def overwritten_while_late(
