@@ -1,7 +1,8 @@
 """Renders the metrics of runs as CSV with one value in each row (H. Wickham, "Tidy Data", 2014).
 
-    experiment,variant,seed,verdict,caveat,run,metric,phase,slice,value,unit,is_lower_bound
-    split,split.toml,1,pass,,,availability,faults,minority,0.0,share,False
+    experiment,variant,seed,verdict,caveat,run,metric,phase,slice,value,unit,is_lower_bound,at_least,at_most
+    split,split.toml,1,pass,,,availability,faults,minority,0.0,share,False,0.0,0.0
+    split,split.toml,1,pass,,,downtime,all,all,0.21,s,False,0.2,0.24
 
 `report`, `sweep` and `compare` share these columns: see docs/reference/commands.md. If any run has measured a value,
 every run gets a row for it. In a run that lacks the value, the cell is empty, so the run does not vanish from a count
@@ -15,7 +16,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import chain
 from pathlib import Path
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple, Self
 
 from chaosctl.analysis.metrics import load
 from chaosctl.recording.files.measurements import MetricKey
@@ -29,7 +30,7 @@ if TYPE_CHECKING:
     from chaosctl.search.sweep import Sweep
 
 RUN_COLUMNS = ("experiment", "variant", "seed", "verdict", "caveat", "run")
-VALUE_COLUMNS = ("metric", "phase", "slice", "value", "unit", "is_lower_bound")
+VALUE_COLUMNS = ("metric", "phase", "slice", "value", "unit", "is_lower_bound", "at_least", "at_most")
 
 FORMULA = re.compile(r"(?!-[\d.]+$)\s*[=+@-]")
 """Text that a spreadsheet would evaluate. A negative number is harmless."""
@@ -41,6 +42,17 @@ class Measurement(NamedTuple):
     value: float | None
     unit: str
     is_lower_bound: bool = False
+    at_least: float | None = None
+    at_most: float | None = None
+    """These two enclose the real value, and are equal if it is exact. A lower bound has no `at_most`."""
+
+    @classmethod
+    def of(cls, value: float | None, unit: str, bounds: Sequence[float], *, is_lower_bound: bool) -> Self:
+        """Return a value with its `bounds`, which are empty if the run shows no others than the value itself."""
+        if value is None:
+            return cls(None, unit, is_lower_bound)
+        at_least, at_most = map(float, bounds or (value, value))
+        return cls(value, unit, is_lower_bound, at_least, None if is_lower_bound else at_most)
 
 
 @dataclass
@@ -103,7 +115,9 @@ def recorded_run(folder: Path) -> MeasuredRun:
     if run.metrics and not (info.setup.is_counterexample or search_result_file(folder)):
         for name, metric in run.metrics.items():
             for value in metric.values:
-                measured.values[MetricKey.of(name, value)] = Measurement(value.value, metric.unit, value.is_lower_bound)
+                measured.values[MetricKey.of(name, value)] = Measurement.of(
+                    value.value, metric.unit, value.bounds, is_lower_bound=value.is_lower_bound
+                )
     return measured
 
 
@@ -115,10 +129,10 @@ def runs_of_sweep(sweep: "Sweep", variant: str, label: Sequence[LabelPart] = ())
     keys = {text: MetricKey.parse(text) for text in key_texts}
     units = {text: load(key.metric).unit for text, key in keys.items()}
     for result in sorted(sweep.results, key=lambda result: result.seed):
-        values = {
-            keys[text]: Measurement(value, units[text], text in result.lower_bounds)
-            for text, value in result.metrics.items()
-        }
+        values = {}
+        for text, value in result.metrics.items():
+            bounds = (result.shortest[text], result.upper_bounds[text]) if text in result.shortest else ()
+            values[keys[text]] = Measurement.of(value, units[text], bounds, is_lower_bound=text in result.lower_bounds)
         caveat = ""
         if not result.is_complete:
             caveat = "incomplete"
