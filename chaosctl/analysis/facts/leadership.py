@@ -111,7 +111,8 @@ def terms_of(recording: Recording) -> list[LeaderTerm]:
 
 def successor_terms(recording: Recording) -> list[LeaderTerm]:
     """Return the terms with which the leadership moved to another node."""
-    return [new for old, new in pairwise(terms_of(recording)) if new.node != old.node]
+    terms = [term for term in terms_of(recording) if not term.is_empty]
+    return [new for old, new in pairwise(terms) if new.node != old.node]
 
 
 @cached_per_recording

@@ -16,6 +16,7 @@ from chaosctl.analysis.facts.leadership import (
     leader_counts_between,
     leader_failures,
     overlaps_of,
+    successor_terms,
 )
 from chaosctl.analysis.facts.phases import ALL, FAULTS
 from chaosctl.analysis.metrics.failover import with_polling_precision
@@ -40,6 +41,7 @@ class LeaderChanges:
     """Number of elections that a node won, including the first one of the run.
 
     Like etcd's count of leader changes, it excludes elections that no node won. `failover-time` shows their cost.
+    A leader that is elected again counts too, which it does not for `failovers`.
     """
 
     unit: ClassVar[str] = "elections"
@@ -54,6 +56,26 @@ class LeaderChanges:
         elections_ns = [term.start_ns for term in observed.terms if 0 <= term.start_ns < observed.phases.end_ns]
         # Without samples, a metric has no value. We count the run as one sample, so that 0 elections are reported too.
         return counts_by_phase(observed, elections_ns, samples=1)
+
+
+class Failovers:
+    """Number of times that another node took over as the leader.
+
+    If n1 is elected, crashes, and is elected again, the value is 0, although `leader-changes` is 2.
+    """
+
+    unit: ClassVar[str] = "failovers"
+    better: ClassVar[Direction] = "lower"
+    dimensions: ClassVar[tuple[Dimension, ...]] = ("phase",)
+    needs = (LEADER,)
+
+    def measure(self, observed: Observed) -> list[MeasuredValue]:
+        """Return a count per phase, from the start of the workload to the end of the grace period."""
+        if observed.recording.info.leader_event is None:
+            return []
+        terms = successor_terms(observed.recording)
+        times_ns = [term.start_ns for term in terms if 0 <= term.start_ns < observed.phases.end_ns]
+        return counts_by_phase(observed, times_ns, samples=1)
 
 
 class DualLeaderTime:

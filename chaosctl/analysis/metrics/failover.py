@@ -62,13 +62,14 @@ class DetectionTime:
 
 
 class FailoverTime:
-    """Time from a fault on the leader until a node becomes leader. This may be the same node.
+    """Time from a fault that ends a leader's term until a node becomes leader. This may be the same node.
 
-    If the leader crashes at 1 s and n2 wins the election at 1.3 s, the value is 0.3 s. Any other time without a leader
-    counts too if it begins during a fault, as when a long delay also ends the next term. The value is the longest one.
+    If the leader crashes at 1 s and n2 wins the election at 1.3 s, the value is 0.3 s. If a long fault also ends later
+    terms, each time without a leader counts too, and the report then says so. The value is the longest one.
 
     - `extra.each` lists all these times.
     - A fault counts if it targets the leader, or if it is a partition that leaves the leader without a majority.
+      Any other counts if the leader steps down while it is active, as when its followers have crashed.
     - A fault that the leader survived on its own does not count.
     - Nor does an operator's command that makes a node the leader, or leaves it so.
     - If there was no failover, the value is a lower bound.
@@ -84,7 +85,7 @@ class FailoverTime:
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the longest time; nothing if no fault ended a leader's term."""
-        reactions = list(_awaited_failovers(observed)) or _all_failovers(observed)
+        reactions = _failovers(observed)
         values = _longest_reaction(observed, reactions)
         delays_ns = polling_delays_ns(observed.recording)
         if values and any(delays_ns.values()):
@@ -130,6 +131,12 @@ class TasksRecovered:
         return [MeasuredValue(len(observed.events("recovered")), samples=samples)]
 
 
+def is_failover_time_from_fault(recording: Recording) -> bool:
+    """Return False if the `failover-time` is a later time without a leader, which did not begin with its fault."""
+    longest = max(_failovers(Observed(recording)), key=lambda each: each.interval.seconds, default=None)
+    return longest is None or longest.interval.start_ns == longest.fault.start_ns
+
+
 def with_polling_precision(values: list[MeasuredValue], observed: Observed) -> list[MeasuredValue]:
     """Add `extra.precision_s` to times of leaders, if chaosctl had to ask the nodes who leads."""
     if precision_ns := polling_precision_ns(observed.recording):
@@ -143,6 +150,10 @@ class _Reaction(NamedTuple):
 
     fault: FaultPeriod
     interval: Interval
+
+
+def _failovers(observed: Observed) -> list[_Reaction]:
+    return list(_awaited_failovers(observed)) or _all_failovers(observed)
 
 
 def _awaited_failovers(observed: Observed) -> Iterator[_Reaction]:
@@ -162,8 +173,14 @@ def _all_failovers(observed: Observed) -> list[_Reaction]:
         active_faults = [fault for fault in observed.phases.faults if fault.start_ns <= vacancy.start_ns < fault.end_ns]
         is_counted = any(wait.start_ns <= vacancy.start_ns and vacancy.end_ns <= wait.end_ns for _, wait in failovers)
         if active_faults and not is_counted:
-            failovers.append(_Reaction(active_faults[-1], vacancy))
+            failovers.append(_wait_for_leader(observed, active_faults[-1], vacancy))
     return sorted(failovers, key=lambda failover: failover.interval.start_ns)
+
+
+def _wait_for_leader(observed: Observed, fault: FaultPeriod, vacancy: Interval) -> _Reaction:
+    """Return the wait that ends with a time without a leader. The first one of a fault begins with that fault."""
+    has_elected = any(fault.start_ns < term.start_ns <= vacancy.start_ns for term in observed.terms)
+    return _Reaction(fault, vacancy if has_elected else vacancy._replace(start_ns=fault.start_ns))
 
 
 def _times_without_leader(observed: Observed) -> Iterator[Interval]:

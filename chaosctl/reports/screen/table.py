@@ -11,6 +11,7 @@ Here is one:
 """
 
 from chaosctl.analysis.facts.phases import ALL, BEFORE, FAULTS, Phases
+from chaosctl.analysis.metrics.failover import is_failover_time_from_fault
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.recording import Recording
 from chaosctl.reports.details.tables import overall_value
@@ -38,7 +39,10 @@ def table_of(run: StoredRun) -> ValueTable | None:
         if set(cells) - {"", NO_VALUE}:
             rows.append([printable(name), *cells])
     words = {"downtime": _meaning_of_downtime(run.recording), "dropped-requests": "cut off in flight by SIGTERM"}
-    meanings = {name: printable(text) for name, text in (words | run.recording.info.contract.cost_metrics).items()}
+    words |= run.recording.info.contract.cost_metrics
+    if "failover-time" in names and not is_failover_time_from_fault(run.recording):
+        words["failover-time"] = "longest time without a leader"
+    meanings = {name: printable(text) for name, text in words.items()}
     return ValueTable([PHASE_HEADINGS[phase] for phase in phases], rows, meanings) if rows else None
 
 

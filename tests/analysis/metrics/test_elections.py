@@ -28,9 +28,15 @@ def test_elections_are_counted_per_phase():
     assert {metric.phase: metric.value for metric in values} == {"all": 1, "before": 0, "faults": 1, "after": 0}
 
 
+@pytest.mark.parametrize(("winners", "failovers"), [("n1 n1", 0), ("n1 n2", 1), ("n2 n2", 1), ("n2 n1", 2)])
+def test_only_another_leader_is_a_failover(winners, failovers):
+    run = with_leaders(*(Election(1000 * term, node, term) for term, node in enumerate(winners.split(), 2)))
+    assert (run.value("leader-changes"), run.value("failovers")) == (2, failovers)
+
+
 def test_a_pattern_without_a_leader_has_no_metrics_of_leaders():
     metrics = with_leaders(leader_event=None).metrics()
-    assert not {"leader-changes", "dual-leader-time", "failover-time"} & set(metrics)
+    assert not {"leader-changes", "failovers", "dual-leader-time", "failover-time"} & set(metrics)
 
 
 def test_messages_per_election_counts_the_declared_types():

@@ -8,6 +8,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from chaosctl.analysis.metrics.failover import is_failover_time_from_fault
 from tests.analysis.metrics.leaders import CRASH_MS, SECOND_LEADER, Election, with_crash, with_leaders
 from tests.analysis.metrics.run_builder import MS, RunBuilder
 from tests.analysis.metrics.values import AtLeast, Between, claim, claim_of
@@ -52,12 +53,13 @@ def test_each_time_without_a_leader_during_a_fault_counts(terms_and_gaps_ms, tar
         now_ms += term_ms + gap_ms
         run.event(now_ms, "n1", "became_leader", term=term + 1)
         if not waits_ms:
-            waits_ms.append(term_ms + gap_ms if target == "n1" else gap_ms)  # A hit leader counts from the fault on.
+            waits_ms.append(term_ms + gap_ms)  # The first one counts from the fault on.
         elif term_ms:
             waits_ms.append(gap_ms)
         else:
             waits_ms[-1] += gap_ms
     assert claim(run, "failover-time") == max(waits_ms) / 1000
+    assert is_failover_time_from_fault(run.recording) == (max(waits_ms) == waits_ms[0])
 
 
 def test_a_later_leader_that_is_never_replaced_gives_a_lower_bound():
