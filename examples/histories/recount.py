@@ -4,7 +4,7 @@
 
 The numbers are the run's `duration` and the clients' `timeout`, in seconds. The script is for a fixed rate, and for a
 run without a partition or a default plan, in which the system had started before the first fault. Unlike chaosctl, it
-also counts delayed requests and leaves out the probes of rare reads, which may raise its bound.
+also counts delayed requests and leaves out the probes of rare operations, which may raise its bound.
 """
 
 import json

@@ -150,7 +150,7 @@ def _of_type(threshold: ThresholdResult, selection: Slice, recording: Recording)
 def _of_longest_outage(threshold: ThresholdResult, selection: Slice, recording: Recording) -> _Missed:
     outages = outages_of(recording)
     if threshold.fault:
-        counted = outages.counted_for_fault_name(threshold.fault)
+        counted = outages.counted_for_fault_name(threshold.fault, selection.region)
     else:
         counted = outages.counted_for_slice(selection)
     longest = max(counted, key=lambda outage: outage.seconds)

@@ -70,7 +70,7 @@ def _estimates_behind(threshold: Threshold, measured: MeasuredValue, recording: 
     if threshold.metric != "downtime":
         return []
     if measured.fault:
-        return outages_of(recording).counted_for_fault_name(measured.fault)
+        return outages_of(recording).counted_for_fault_name(measured.fault, measured.region)
     return outages_of(recording).counted_for_slice(slice_of(measured))
 
 
@@ -96,7 +96,7 @@ def _what_no_rate_cures(
 def _first_success_sent_in(estimate: OutageEstimate, demand: Demand) -> Call | None:
     """Return the request that would have ended a gap earlier, had its response not been slow."""
     start_ns, end_ns = estimate.at_most
-    for call in demand.calls:
+    for call in (*demand.calls, *demand.steady_probes):
         is_of_gap = estimate.f in ("", call.invoked.f) and start_ns < call.sent_ns < end_ns <= call.ended_ns
         if is_of_gap and call.has_result:
             return call

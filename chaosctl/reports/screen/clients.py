@@ -108,7 +108,10 @@ def _exception_for(recording: Recording) -> str:
     """Return the words that limit "none failed", if requests have failed that the metrics leave out."""
     if failures_without_fault(recording) or failures_at_startup(recording):
         return " after startup"
-    return " apart from chaosctl's own" if any(drain.has_dropped_probes for drain in drains_of(recording)) else ""
+    has_failed_probes = not all(probe.is_in_time for probe in demand_of(recording).steady_probes)
+    if has_failed_probes or any(drain.has_dropped_probes for drain in drains_of(recording)):
+        return " apart from chaosctl's own"
+    return ""
 
 
 def _latency_clause(run: StoredRun) -> str:

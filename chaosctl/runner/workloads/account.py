@@ -85,6 +85,14 @@ class Account(Workload):
         f = "deposit" if roll < self.options.reads + self.options.deposits else "withdraw"
         return self._new_entry(f, amount=random.randint(1, MAX_AMOUNT))
 
+    def write_shares(self) -> dict[str, float]:
+        shares = self.options.shares()
+        return {f: shares[f] for f in ("deposit", "withdraw")}
+
+    def probe_write(self, f: str, random: Random) -> Invocation | None:
+        """Return an entry of the lowest amount, which changes the balance least."""
+        return self._new_entry(f, amount=1)
+
     def small_script(self) -> list[Invocation]:
         """Return two withdrawals, a read and a deposit. Each withdrawal takes the whole opening balance, if known."""
         amount = self.options.balance or MAX_AMOUNT

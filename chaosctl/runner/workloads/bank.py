@@ -138,6 +138,12 @@ class Bank(AuditedWorkload):
             return self.random_audit(random)
         return self._random_transfer(random)
 
+    def write_shares(self) -> dict[str, float]:
+        return {"transfer": 1 - self.options.audits}
+
+    def probe_write(self, f: str, random: Random) -> Invocation | None:
+        return None if self._awaiting_first_audit else self._random_transfer(random)
+
     def small_script(self) -> list[Invocation]:
         """Return two transfers that together would overdraw a0, one in the other direction, and audits."""
         first, second = _rival_amounts(self.options.balance or USUAL_BALANCE)
@@ -220,7 +226,15 @@ class OrderWorkload(AuditedWorkload):
     def next(self, client: int, random: Random) -> Invocation | None:
         if random.random() < self.options.audits:
             return self.random_audit(random)
+        return self._random_order(random)
 
+    def write_shares(self) -> dict[str, float]:
+        return {"buy": 1 - self.options.audits}
+
+    def probe_write(self, f: str, random: Random) -> Invocation | None:
+        return self._random_order(random)
+
+    def _random_order(self, random: Random) -> Invocation:
         is_hot = random.random() < self.options.hotspot
         item = 0 if is_hot else random.randrange(self.options.items)
         customer = random.randrange(self.options.customers)

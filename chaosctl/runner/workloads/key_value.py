@@ -9,7 +9,7 @@ A lost write shows only if a client reads its key before the next write. So the 
 keys, which nobody overwrites (`canaries.py`).
 """
 
-from itertools import count
+from itertools import count, cycle, islice
 from random import Random
 from typing import Any, ClassVar
 
@@ -88,7 +88,11 @@ class KeyValueWorkload(Workload):
         self._operations_left_on_key = 0
         self._keys = list(range(self.options.keys))
         self._scripted_keys: list[Key] = []
-        self.canaries = Canaries(self.options.canaries, new_key=count(self.options.keys).__next__)
+        unused_keys = count(self.options.keys)
+        self.canaries = Canaries(self.options.canaries, new_key=unused_keys.__next__)
+        # Probes take turns on many keys, so that they do not conflict. With `canaries = 0`, no further key may exist.
+        self._probe_keys = cycle(islice(unused_keys, self.options.canaries) if self.options.canaries else self._keys)
+        self._probed_key: Key | None = None  # The key of the last probe that succeeded, which a cas can go on from.
 
     def next(self, client: int, random: Random) -> Invocation | None:
         """Return a read, a write of a new value, or a cas from the value that was last seen."""
@@ -157,6 +161,24 @@ class KeyValueWorkload(Workload):
         old_value = self._last_seen.get(key)
         return None if old_value is None else Invocation("cas", [key, [old_value, next(self._next_value)]])
 
+    def write_shares(self) -> dict[str, float]:
+        return {"write": 1 - self.options.reads - self.options.cas, "cas": self.options.cas}
+
+    def probe_write(self, f: str, random: Random) -> Invocation | None:
+        """Return a write to a key of its own, or a cas of such a key. A cas has to wait for a write that succeeds."""
+        if f == "cas" and self._probed_key is not None and (cas := self.probe_key("cas", self._probed_key)):
+            return cas
+        return Invocation("write", [next(self._probe_keys), next(self._next_value)])
+
+    def observe(self, invocation: Invocation, outcome: Outcome) -> Invocation | None:
+        """Note which key the next cas probe can use. After a rejection, we no longer know its value."""
+        if invocation.steady and invocation.f != "read":
+            if outcome.type == "ok":
+                self._probed_key = invocation.value[0]
+            elif outcome.error and outcome.error[0] in CONDITION_FAILED:
+                self._probed_key = None
+        return None
+
     def small_script(self) -> list[Invocation]:
         """Return operations on one key. A second read comes early, because it can show that an old value returns."""
         read = Invocation("read", [0, None])
@@ -201,7 +223,8 @@ class KeyValueWorkload(Workload):
         else:
             _old, new = value
             self._last_seen[key] = new
-        self.canaries.saw_acknowledged(key)
+        if not invocation.steady:
+            self.canaries.saw_acknowledged(key)
         return Outcome("ok", [key, value])
 
     def outcome_of_missing_key(self, invocation: Invocation) -> Outcome:

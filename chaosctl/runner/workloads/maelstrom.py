@@ -113,6 +113,12 @@ class Commutative(Workload):
             return Invocation("read")
         return Invocation(self.update_operation, self.next_update(random))
 
+    def write_shares(self) -> dict[str, float]:
+        return {self.update_operation: 1 - self.options.reads}
+
+    def probe_write(self, f: str, random: Random) -> Invocation | None:
+        return Invocation(f, self.next_update(random))
+
     def race(self, count: int, random: Random) -> list[Invocation]:
         """Return updates to send at the same moment. Reads change nothing, so they cannot conflict."""
         return [Invocation(self.update_operation, self.next_update(random)) for _ in range(count)]

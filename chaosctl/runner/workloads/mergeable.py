@@ -109,6 +109,14 @@ class SetWorkload(Mergeable):
             return Invocation("remove", [key, element])
         return Invocation("add", [key, next(self._next_element)])
 
+    def write_shares(self) -> dict[str, float]:
+        """Return the share of adds, which are at least half of the updates, because each removal needs one."""
+        updates = 1 - self.options.reads
+        return {"add": max(updates - REMOVE_SHARE, updates / 2)}
+
+    def probe_write(self, f: str, random: Random) -> Invocation | None:
+        return Invocation("add", [self.options.keys, next(self._next_element)])
+
     def small_script(self) -> list[Invocation]:
         read = Invocation("read", [0, None])
         first, second = (Invocation("add", [0, element]) for element in (1, 2))
@@ -134,6 +142,12 @@ class CounterWorkload(Mergeable):
         if random.random() < self.options.reads:
             return Invocation("read", [key, None])
         return Invocation("increment", [key, random.choice(INCREMENTS)])
+
+    def write_shares(self) -> dict[str, float]:
+        return {"increment": 1 - self.options.reads}
+
+    def probe_write(self, f: str, random: Random) -> Invocation | None:
+        return Invocation("increment", [self.options.keys, 1])
 
     def small_script(self) -> list[Invocation]:
         read = Invocation("read", [0, None])

@@ -58,6 +58,17 @@ class QueueWorkload(Workload):
     def next(self, client: int, random: Random) -> Invocation | None:
         if random.random() < self.options.dequeues and not self.is_holding:
             return Invocation("dequeue")
+        return self._new_message()
+
+    def write_shares(self) -> dict[str, float]:
+        return self.options.shares()
+
+    def probe_write(self, f: str, random: Random) -> Invocation | None:
+        if f == "enqueue":
+            return self._new_message()
+        return None if self.is_holding else Invocation("dequeue")
+
+    def _new_message(self) -> Invocation:
         self._max_remaining += 1
         return Invocation("enqueue", next(self._next_message))
 

@@ -84,6 +84,12 @@ class Shop(Workload):
             return self._new_order(item)
         return Invocation("browse", item)
 
+    def write_shares(self) -> dict[str, float]:
+        return {"order": self.options.orders}
+
+    def probe_write(self, f: str, random: Random) -> Invocation | None:
+        return self._new_order(random.randrange(self.options.items))
+
     def small_script(self) -> list[Invocation]:
         """Return two orders of one item, and a look at its stock."""
         orders = (Invocation("order", {"number": number, "item": 0}) for number in (1, 2))
