@@ -79,7 +79,7 @@ def _control_run(plan: Plan, verdict: VerdictDocument, rows: list[FaultRow], wit
     if not failed:
         results = [threshold.result for threshold in verdict.thresholds]
         missed = experiment.expect.thresholds[results.index(Verdict.FAIL)]
-        return control(threshold=_judge(missed, run.recording, rows))
+        return control(threshold=_judge(missed, run.recording, rows, experiment.workload.regions))
     # A check that does not apply to the control run, such as one about failovers, has not found the failure.
     checks = run.verdict.checks
     return control(checks={name: checks[name].result if name in checks else Verdict.PASS for name in failed})
@@ -101,11 +101,11 @@ def _remaining_faults(faults: Sequence[FaultTable], without: Collection[str], ro
     return remaining
 
 
-def _judge(threshold: Threshold, control: Recording, rows: list[FaultRow]) -> Verdict:
+def _judge(threshold: Threshold, control: Recording, rows: list[FaultRow], client_regions: Sequence[str]) -> Verdict:
     """Judge a threshold on a control run, in the same interval of time as in the failed run, which had these `rows`."""
     if threshold.phase != "all" or threshold.side:
         control = replace(control, faults=rows)  # The phases and the sides follow from the faults.
-    [judged] = judge_thresholds([threshold], measure(control, [threshold.metric]), control)
+    [judged] = judge_thresholds([threshold], measure(control, [threshold.metric]), control, client_regions)
     if judged.value is None:  # There is nothing to measure, such as the time of a failover that did not happen.
         return Verdict.PASS
     return judged.result

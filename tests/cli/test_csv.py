@@ -35,6 +35,14 @@ def test_report_and_sweep_agree_with_the_recorded_metrics():
     assert shown == recorded
     assert {row["is_lower_bound"] for row in rows} == {"True", "False"}
 
+    bounds = [
+        value["extra"].get("bounds", [value["value"]] * 2) for each in metrics.values() for value in each["values"]
+    ]
+    for row, (at_least, at_most) in zip(rows, bounds, strict=True):
+        assert json.loads(row["at_least"] or "null") == at_least
+        assert json.loads(row["at_most"] or "null") == (None if row["is_lower_bound"] == "True" else at_most)
+    assert any(row["at_most"] not in ("", row["at_least"]) for row in rows)
+
     def comparable(rows):
         return [row | {"variant": "", "run": ""} for row in rows if row["value"] and "node " not in row["slice"]]
 

@@ -1,5 +1,7 @@
 """Writes the measurements of a run, so that a quantity has the same text wherever a report shows it."""
 
+from chaosctl.analysis.metrics.outages import outages_of
+from chaosctl.analysis.verdict.thresholds import region_of, threshold_of
 from chaosctl.recording.files.measurements import MeasuredValue
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.files.verdict_document import ThresholdResult
@@ -11,7 +13,36 @@ PHASE_HEADINGS = {"before": "before", "faults": "during faults", "after": "after
 
 
 def measured_text(run: StoredRun, metric: str, measured: MeasuredValue | ThresholdResult | None) -> str:
-    """Return one value of a metric with the sign of its doubt, or "" if there is no value."""
+    """Return one value of a metric with the sign of its doubt, or "" if there is no value.
+
+    If a threshold has got the value of the worst region, the text names it, as in "3.01–3.05 s in west".
+    """
+    text = _number_text(run, metric, measured)
+    if text and isinstance(measured, ThresholdResult) and (region := _worst_region(run, measured)):
+        return f"{text} in {region}"
+    return text
+
+
+def left_out_words(run: StoredRun, threshold: ThresholdResult) -> str:
+    """Return whose outage a threshold on the downtime of the system has not counted, or "" if all clients count."""
+    is_of_system = threshold.metric == "downtime" and not threshold.side and not threshold.region
+    if not is_of_system or threshold.value is None or run.experiment.workload.regions:
+        return ""
+    return "without the isolated minority" if outages_of(run.recording).has_isolated_clients else ""
+
+
+def _worst_region(run: StoredRun, threshold: ThresholdResult) -> str:
+    if threshold.region or run.metrics is None:
+        return ""
+    region = region_of(threshold_of(threshold), run.metrics, run.experiment.workload.regions) or ""
+    measured = run.metrics.find(
+        threshold.metric, phase=threshold.phase, f=threshold.f or "", region=region, fault=threshold.fault or ""
+    )
+    # The stored verdict is what counts, and it may have been based on another value.
+    return region if measured and measured.bounds == threshold.bounds else ""
+
+
+def _number_text(run: StoredRun, metric: str, measured: MeasuredValue | ThresholdResult | None) -> str:
     if measured is None or measured.value is None or run.metrics is None:
         return ""
     unit = run.metrics[metric].unit if metric in run.metrics else ""

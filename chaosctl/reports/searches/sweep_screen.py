@@ -20,13 +20,16 @@
 import math
 from collections import Counter
 from collections.abc import Iterator, Mapping
+from itertools import chain
 from pathlib import Path
 from typing import Any
 
+from msgspec.structs import replace
+
 from chaosctl.analysis.checks import DURABILITY
-from chaosctl.recording.files.measurements import MetricKey
+from chaosctl.recording.files.measurements import REGION_PREFIX, MeasuredValue, MetricKey
 from chaosctl.recording.files.search_documents import SeedGroup, SweepDocument, SweptThreshold
-from chaosctl.recording.files.verdict_document import Verdict
+from chaosctl.recording.files.verdict_document import ThresholdResult, Verdict
 from chaosctl.reports.details.anomalies import found_anomalies, main_anomaly
 from chaosctl.reports.screen.answer import data_clause, first_clause, partial_reads_clause
 from chaosctl.reports.screen.blocks import GateLine, NextCommand, NoteLine, Screen, StepLine, ValueTable
@@ -192,13 +195,31 @@ def _worst_value(document: SweepDocument, threshold: SweptThreshold) -> str:
     """Return the value that is nearest to the limit, or furthest beyond it, as the table has it if possible."""
     worst = threshold["worst"]
     key = f"{worst.metric}/all"
+    bounds = worst.bounds or [worst.value or 0] * 2
     if (spread := document["metrics"].get(key)) and not threshold["unknown"]:  # That has wider bounds.
         best, _median, last = _best_to_worst(spread)
         for quantile, words in ((last, "at worst"), (best, "at best")):  # A threshold may demand damage.
-            if spread[quantile] == worst.value:
+            is_as_wide = spread.get("upper_bounds", spread)["max"] >= max(worst.bounds, default=0)
+            if spread[quantile] == worst.value and is_as_wide:
                 return f"{_cell(document, key, quantile)} {words}"
-    bounds = worst.bounds or [worst.value or 0] * 2
-    return f"{_number(document, worst.metric, threshold['unit'], bounds, is_open=worst.is_lower_bound)} at worst"
+    number = _number(document, worst.metric, threshold["unit"], bounds, is_open=worst.is_lower_bound)
+    if region := _worst_region(document, worst):
+        return f"{number} in {printable(region)} at worst"
+    return f"{number} at worst"
+
+
+def _worst_region(document: SweepDocument, worst: ThresholdResult) -> str:
+    """Return the region from which a threshold has got a downtime that all clients together never had, or ""."""
+    if worst.metric != "downtime" or worst.side or worst.region:
+        return ""
+    selection = MeasuredValue(None, phase=worst.phase, f=worst.f or "", fault=worst.fault or "")
+    parts = chain.from_iterable(MetricKey.parse(name).slices for name in document["metrics"])
+    regions = [part.removeprefix(REGION_PREFIX) for part in parts if part.startswith(REGION_PREFIX)]
+    for region in dict.fromkeys(["", *regions]):
+        spread = document["metrics"].get(str(MetricKey.of(worst.metric, replace(selection, region=region))))
+        if spread and spread["max"] == worst.value:
+            return region
+    return ""
 
 
 # The table.
