@@ -82,7 +82,7 @@ class Operation(msgspec.Struct, kw_only=True, omit_defaults=True, gc=False):
     probe: bool = False
     """Whether it was sent in addition to the workload, as a retry is. It does not count for availability or latency."""
     steady: bool = False
-    """Whether it is a probe that keeps up a rare kind of read. Such a probe counts for the upper bound of downtime."""
+    """Whether it is a probe that keeps up a rare kind of operation. Such a probe counts for the bounds of downtime."""
 
     @property
     def is_result(self) -> bool:
