@@ -63,7 +63,7 @@ def basic_auth(user: str) -> str:
 
 def mask_byte_by_byte(text: str) -> str:
     """Return what reaches the log if a program writes `text` one byte at a time."""
-    mask = masking.LogMask()
+    mask = masking.LogMask(masking.TokenMask())
     chunks = [mask.feed(bytes([byte])) for byte in text.encode()]
     chunks.append(mask.flush())
     return b"".join(chunks).decode()
