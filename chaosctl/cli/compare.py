@@ -35,7 +35,7 @@ from chaosctl.experiment.pattern_model import PatternExperiment
 from chaosctl.experiment.suggestions import unknown_name_text
 from chaosctl.experiment.toml.diagnostics import diagnostic_without_line
 from chaosctl.experiment.toml.docstrings import option_docstrings
-from chaosctl.recording.files.folder import write_json
+from chaosctl.recording.files.folder import write_search_document
 from chaosctl.recording.files.origin import Origin, write_origin
 from chaosctl.recording.files.search_documents import CompareDocument, label_text
 from chaosctl.reports.ci import github, markdown, tidy_csv
@@ -133,7 +133,7 @@ def compare(
     screen = compare_screen(document)
     document["headline"] = headline_text(screen.headline, UNICODE).plain
     document["answer"] = screen.answer
-    write_json(folder / "compare.json", document)
+    write_search_document(folder / "compare.json", document)
     (folder / DETAILS_FILE).write_text(f"{screen_text(screen, is_whole=True)}\n\n{_details(document)}\n", "utf-8")
     write_origin(folder, Origin.of(first_file, overrides, *experiments[1:], runtime))
 

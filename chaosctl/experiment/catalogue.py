@@ -79,7 +79,7 @@ class Catalogue:
     """Makes the user's files available to the functions above. It may refuse them with BadInput."""
     is_for_recording: bool = False
     """Whether the experiment is loaded to judge a recorded run. A user's file that only starts the system must then not
-    be executed."""
+    be executed, and the pattern need not still have the messages, events and failpoints at which its faults began."""
 
     def runs_programs(self, kind: object) -> bool:
         """Return whether a value in a parsed file is a kind of fault that runs programs of the user."""

@@ -17,8 +17,9 @@ import msgspec
 
 from chaosctl.analysis.metrics import measure_all
 from chaosctl.analysis.verdict.decide import judge
-from chaosctl.experiment.load import load_file
+from chaosctl.experiment.load import load, load_file
 from chaosctl.experiment.model import Experiment
+from chaosctl.experiment.toml.dump import dump_tables
 from chaosctl.recording.files.digests import unlist, writing
 from chaosctl.recording.files.folder import (
     CONTROLS_FILE,
@@ -29,6 +30,7 @@ from chaosctl.recording.files.folder import (
     write_json,
 )
 from chaosctl.recording.files.stored_run import StoredRun, read_run, require_intact
+from chaosctl.recording.migration import migrated_table
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.journaling.trust import untrusted_files
 from chaosctl.runner.subjects import subject_of
@@ -63,7 +65,10 @@ def recorded_experiment(run: StoredRun, changes: Sequence[str] = ()) -> Experime
     A user's system description is replaced by a placeholder. Such an experiment can be checked, but not run.
     """
     restricted = replace(catalogue(), activate_code=partial(_activate_if_trusted, run), is_for_recording=True)
-    return load_file(run.folder / EXPERIMENT_FILE, restricted, changes)
+    file = run.folder / EXPERIMENT_FILE
+    if table := migrated_table(file):
+        return load(dump_tables(table), restricted, file=str(file), overrides=changes)
+    return load_file(file, restricted, changes)
 
 
 def _activate_if_trusted(run: StoredRun, code: UserCode) -> None:

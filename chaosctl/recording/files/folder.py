@@ -30,18 +30,17 @@ import json
 import os
 import stat
 import sys
+from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import TypeVar
 
 import msgspec
 
+from chaosctl.recording.migration import FORMAT_VERSION, migrate_document, newer_result_error
 from chaosctl.support.error_messages import cannot_read, cannot_write
 from chaosctl.support.errors import BadInput, Diagnostic
 from chaosctl.support.text import safe_name
-
-FORMAT_VERSION = 1
-"""The version of the folder's layout, stored as `format` in run.json."""
 
 SCHEMA_VERSION = 1
 """The version of the JSON that commands print. It rises when a key is removed or changes its meaning."""
@@ -123,6 +122,11 @@ def write_json(path: Path, content: object) -> None:
     _write_atomically(path, indented + b"\n")
 
 
+def write_search_document(path: Path, document: Mapping[str, object]) -> None:
+    """Write the document of a search with its format, because no run.json lies beside it."""
+    write_json(path, {"format": FORMAT_VERSION, **document})
+
+
 def write_text(path: Path, text: str) -> None:
     """Write UTF-8 text atomically."""
     _write_atomically(path, text.encode())
@@ -189,9 +193,9 @@ def invalid_file_error(path: Path, message: str, *, line: int = 1, column: int =
 
 
 def read_json(path: Path) -> object:
-    """Return a JSON file's content, or None if the file does not exist."""
+    """Return a JSON file's content in the current format, or None if the file does not exist."""
     try:
-        return json.loads(path.read_bytes())
+        content = json.loads(path.read_bytes())
     except FileNotFoundError:
         return None
     except OSError as error:
@@ -200,6 +204,11 @@ def read_json(path: Path) -> object:
         raise invalid_file_error(path, f"not JSON: {error.msg}", line=error.lineno, column=error.colno) from error
     except (UnicodeDecodeError, RecursionError) as error:
         raise invalid_file_error(path, f"not JSON: {error}") from error
+    match content:
+        case {"schema": int(schema)} if schema > SCHEMA_VERSION:
+            raise newer_result_error(path, "schema", schema, SCHEMA_VERSION)
+    migrate_document(path, content)
+    return content
 
 
 def validate_json(path: Path, content: object, schema: type[T]) -> T:

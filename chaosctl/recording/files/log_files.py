@@ -19,6 +19,7 @@ from typing import Generic, TypeVar
 import msgspec
 
 from chaosctl.faults.row import decode_fault
+from chaosctl.recording.migration import migrate_lines
 from chaosctl.recording.records import Operation
 from chaosctl.support.error_messages import cannot_read
 from chaosctl.support.errors import BadInput, Diagnostic
@@ -89,12 +90,12 @@ class GrowingLog(Generic[Row]):
 
 
 def read_rows(path: Path, row_type: type[Row]) -> Iterator[Row]:
-    """Yield the rows of a file, or none if it does not exist. Raises BadInput for an invalid row.
+    """Yield the rows of a file in the current format, or none if it does not exist. Raises BadInput for an invalid row.
 
     A truncated last line is skipped. Use `count_rows` to detect it.
     """
     decode = msgspec.json.Decoder(row_type, dec_hook=decode_fault).decode
-    for number, line in enumerate(read_lines(path), 1):
+    for number, line in enumerate(migrate_lines(path, read_lines(path)), 1):
         try:
             row = decode(line)
         except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:

@@ -14,7 +14,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from hashlib import sha256
 from pathlib import Path
-from typing import Self
+from typing import NotRequired, Self, TypedDict
 
 import msgspec
 
@@ -73,9 +73,18 @@ class Origin(msgspec.Struct, frozen=True):
         return Origin(_path_text(file), tuple(mask(list(self.options))))
 
 
+class OriginDocument(TypedDict):
+    """The content of origin.json."""
+
+    file: str
+    options: tuple[str, ...]
+    path_in_checkout: NotRequired[str]
+
+
 def write_origin(folder: Path, origin: Origin) -> None:
     """Write the origin of the run or search in RESULTS/EXPERIMENT/FOLDER. Raises RunError."""
-    content = msgspec.structs.asdict(origin.as_stored(folder.parent.parent))
+    stored = origin.as_stored(folder.parent.parent)
+    content = OriginDocument(file=stored.file, options=stored.options)
     with suppress(ValueError):  # A built-in experiment, or a file outside the checkout.
         content["path_in_checkout"] = _path_text(Path(origin.file).relative_to(current_checkout()))
     write_json(folder / ORIGIN_FILE, content)

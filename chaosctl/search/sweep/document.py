@@ -4,7 +4,7 @@ import math
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from pathlib import Path
-from typing import Any
+from typing import Any, NotRequired, TypedDict
 
 from chaosctl.analysis.metrics import load, position_in_reports
 from chaosctl.analysis.metrics.vulnerable_step import describe_misses
@@ -23,6 +23,24 @@ from chaosctl.search.sweep import Sweep
 from chaosctl.support.errors import ExitCode
 
 QUANTILES = {"min": 0.0, "p5": 0.05, "median": 0.5, "p95": 0.95, "max": 1.0}
+
+
+class MetricSpread(TypedDict):
+    """An entry of `SweepDocument.metrics`: the quantiles of one metric over the seeds."""
+
+    unit: str
+    better: str
+    seeds: int
+    min: float
+    p5: float
+    median: float
+    p95: float
+    max: float
+    at_least: NotRequired[list[str]]
+    lower_bounds: NotRequired[dict[str, float]]
+    upper_bounds: NotRequired[dict[str, float]]
+
+
 """The quantiles that the document gives for each metric."""
 
 
@@ -193,14 +211,10 @@ def _metric_quantiles(results: list[SeedResult]) -> dict[str, Any]:
     keys = dict.fromkeys(name for result in results for name in result.metrics)
     metric_of = {name: MetricKey.parse(name).metric for name in keys}
     names = sorted(metric_of, key=lambda name: position_in_reports(metric_of[name]))
-    spreads = {}
-    for name in names:
-        metric = load(metric_of[name])
-        spreads[name] = {"unit": metric.unit, "better": metric.better, **_distribution(name, results)}
-    return spreads
+    return {name: _distribution(name, results) for name in names}
 
 
-def _distribution(name: str, results: list[SeedResult]) -> dict[str, Any]:
+def _distribution(name: str, results: list[SeedResult]) -> MetricSpread:
     """Return the quantiles of one metric over the seeds.
 
     Some seeds may have only a lower bound, and `at_least` then lists the quantiles whose true value may be higher. If
@@ -217,7 +231,17 @@ def _distribution(name: str, results: list[SeedResult]) -> dict[str, Any]:
         highs.append(max(lows[-1], result.upper_bounds.get(name, value)))
 
     measured, at_most = _quantiles(values), _quantiles(highest_possible)
-    distribution: dict[str, Any] = {"seeds": len(values), **measured}
+    metric = load(MetricKey.parse(name).metric)
+    distribution = MetricSpread(
+        unit=metric.unit,
+        better=metric.better,
+        seeds=len(values),
+        min=measured["min"],
+        p5=measured["p5"],
+        median=measured["median"],
+        p95=measured["p95"],
+        max=measured["max"],
+    )
     lower_bounds = [quantile for quantile in QUANTILES if measured[quantile] < at_most[quantile]]
     if lower_bounds:
         distribution["at_least"] = lower_bounds

@@ -221,7 +221,7 @@ def test_vary_runs_each_value_and_saves_the_comparison(arguments, tmp_path):
     assert [label_text(column["label"]) for column in document["columns"]] == ["nodes=3", "nodes=4"]
     assert [column["verdicts"] for column in document["columns"]] == [{"pass": 2}] * 2
     [folder] = [path for path in (tmp_path / "results" / "compare").iterdir() if not path.is_symlink()]
-    assert json.loads((folder / "compare.json").read_text()) == document
+    assert json.loads((folder / "compare.json").read_text()).items() >= document.items()
     assert (folder / "table.txt").read_text().startswith(document["headline"])
 
 
