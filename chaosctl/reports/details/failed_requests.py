@@ -10,6 +10,7 @@ its response had to wait for the end of the fault.
 The first screen of a report has no such table. It names a reason only if a default timeout is to blame.
 """
 
+from http import HTTPStatus
 from math import isclose
 
 from chaosctl.analysis.facts.phases import ALL, FAULTS, PhaseName, Phases
@@ -57,6 +58,7 @@ def failures_without_fault(recording: Recording) -> list[Call]:
     """Return the requests that a ready service failed before the first fault, also those of the preflight.
 
     A node that declines to serve, as a follower does, has not failed. Its rejection has no status, as it is understood.
+    Nor has a write failed that the preflight sent to learn what a redirect means.
     """
     if recording.info.subject_kind != "service":
         return []
@@ -66,7 +68,8 @@ def failures_without_fault(recording: Recording) -> list[Call]:
         if call.has_result or call.completed is None or call.invoked.probe or call.invoked.final:
             continue
         is_declined = call.error == NOT_SENT or (call.error == CANNOT_SERVE and not call.last.status)
-        if call.ended_ns <= first_fault_ns and not is_declined:
+        is_first_redirect = call.due_ns < 0 and call.last.status in (HTTPStatus.FOUND, HTTPStatus.SEE_OTHER)
+        if call.ended_ns <= first_fault_ns and not (is_declined or is_first_redirect):
             failures.append(call)
     return failures
 

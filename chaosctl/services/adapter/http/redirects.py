@@ -43,7 +43,14 @@ class Target(NamedTuple):
     """Where a request goes. `node` is empty for a host that `system.allow` permits."""
 
     url: str
+    """As the redirect has it. A server may insist on the name in it, so that name goes into the header Host."""
+    route: str
+    """The same URL with the address to which we connect."""
     node: str
+
+    @property
+    def host(self) -> str:
+        return urlsplit(self.url).netloc.rpartition("@")[2]
 
 
 class Redirects:
@@ -64,11 +71,11 @@ class Redirects:
             raise Rejected("a redirect has no valid HTTP address as its Location")
         if own := self._own_address(address):
             route = urlsplit(own.urls[0])
-            return Target(urlsplit(url)._replace(netloc=route.netloc).geturl(), own.node)
+            return Target(url, urlsplit(url)._replace(netloc=route.netloc).geturl(), own.node)
         if not self._is_allowed(address):
             raise _stop(OUTSIDE, address)
         NOTICES.report_connection(ALLOWED, destination_text(address))
-        return Target(url, node="")
+        return Target(url, url, node="")
 
     def _own_address(self, address: Address) -> NodeAddress | None:
         candidates = [(name, own) for name, own in self._own if name.port == address.port]

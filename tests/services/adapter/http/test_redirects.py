@@ -77,6 +77,7 @@ def test_each_name_of_a_node_leads_to_the_address_that_passes_the_faults(service
         assert outcome_of(driver, WRITE) == "ok"
     (request,) = other.requests
     assert (request.path, request.headers["Authorization"], stops) == ("/there", "mine", [])
+    assert request.headers["Host"] == f"{host}:{port}", "a server that redirects to its canonical name must get it"
 
 
 @pytest.mark.parametrize("location", ["http://[", "http://127.0.0.1:port/", "file:///"])
