@@ -10,6 +10,7 @@ from typing import ClassVar
 
 from chaosctl.analysis.facts.overloads import overloads_of
 from chaosctl.analysis.facts.phases import PhaseName
+from chaosctl.analysis.metrics.demand import revision_for_probed_writes
 from chaosctl.analysis.metrics.metric import Dimension, Direction, Interval, Observed
 from chaosctl.analysis.metrics.needs import CPU
 from chaosctl.recording.event_types.runner import CpuUsed
@@ -26,6 +27,8 @@ class Utilization:
     better: ClassVar[Direction] = "lower"
     dimensions: ClassVar[tuple[Dimension, ...]] = ("phase", "node")
     needs = (CPU,)
+    revision: ClassVar[int] = 2
+    oldest_comparable_revision = staticmethod(revision_for_probed_writes)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         def utilization(samples: Sequence[CpuUsed]) -> float:
@@ -41,6 +44,8 @@ class QueueLength:
     better: ClassVar[Direction] = "lower"
     dimensions: ClassVar[tuple[Dimension, ...]] = ("phase", "node")
     needs = (CPU,)
+    revision: ClassVar[int] = 2
+    oldest_comparable_revision = staticmethod(revision_for_probed_writes)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         return _by_phase_and_node(observed, lambda samples: max(sample.queue for sample in samples))

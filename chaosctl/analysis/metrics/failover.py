@@ -82,6 +82,7 @@ class FailoverTime:
     better: ClassVar[Direction] = "lower"
     dimensions: ClassVar[tuple[Dimension, ...]] = ()
     needs = (LEADER, FAULT)
+    revision: ClassVar[int] = 2  # In revision 1, a fault on the followers counted only once the leader stepped down.
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the longest time; nothing if no fault ended a leader's term."""

@@ -45,7 +45,7 @@ Dimension = Literal["phase", "side", "f", "node", "region", "fault"]
 class Metric(Protocol):
     """What a metric class must have. `chaosctl list` prints its docstring.
 
-    Five more class attributes are optional:
+    More class attributes are optional:
 
     - `needs`: what an experiment must have for this metric, such as a leader (see `needs.py`).
     - `types`: the kinds into which the metric splits its value, such as the causes of aborts.
@@ -54,6 +54,9 @@ class Metric(Protocol):
       as with stale reads.
     - `measures_damage`: True if any value above 0 is damage to data. Reports then give it no tick, even if it meets a
       threshold.
+    - `revision`: the number of a built-in metric's definition, by default 1. Raise it with each change that gives the
+      same system another value, so that older baselines leave the metric out. If the change affects only some runs,
+      `oldest_comparable_revision(recording)` says which revisions still agree on a run.
 
     `chaosctl validate` uses the first two to reject a threshold that could never have a value.
     """

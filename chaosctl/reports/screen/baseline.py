@@ -61,10 +61,15 @@ def is_decided_by_baseline(run: StoredRun) -> bool:
 
 
 def brief_text(comparison: BaselineComparison) -> str:
-    """Return what is wrong in a few words, for a list with one line for each run."""
+    """Return the result in a few words, for a list with one line for each run. It is "" for a complete pass."""
+    if comparison.verdict == "pass":
+        left_out = _left_out_text(comparison)
+        return f"no worse than its baseline, {left_out}" if left_out else ""
     if regressions := _regressions(comparison):
         return printable(f"worse than its baseline: {', '.join(change.what for change in regressions)}")
-    return "cannot be compared with its baseline"
+    obstacles = [edit.key for edit in comparison.edits if not edit.is_comparable]
+    reason = f"{abbreviate(obstacles)} changed" if obstacles else as_clause(comparison.why_unknown)
+    return printable(join_nonempty(": ", "cannot be compared with its baseline", reason))
 
 
 def saved_text(path: Path, changes: Sequence[BaselineChange] | None, sensitivity: Sensitivity | None = None) -> str:
@@ -104,7 +109,7 @@ def _gate(comparison: BaselineComparison) -> Iterator[GateLine]:
         yield GateLine(Verdict.UNKNOWN, edit.key, _edit_text(edit))
 
     if comparison.verdict == "pass":
-        yield GateLine(Verdict.PASS, "baseline", "no regression")
+        yield GateLine(Verdict.PASS, "baseline", join_nonempty(", ", "no regression", _left_out_text(comparison)))
     elif comparison.why_unknown and not doubtful and not obstacles:
         yield GateLine(Verdict.UNKNOWN, "baseline", "not fully compared")
 
@@ -121,6 +126,18 @@ def _regressions(comparison: BaselineComparison) -> list[BaselineChange]:
     for change in of_whole_run + worse:  # The first change of each metric wins.
         by_metric.setdefault(change.what, change)
     return [change for change in worse if by_metric[change.what] is change]
+
+
+def _left_out(comparison: BaselineComparison) -> list[str]:
+    """Return the metrics whose definition has changed. Their changes have a value neither before nor now."""
+    without_values = [change.what for change in comparison.changes if change.before is None and change.now is None]
+    return [name for name in without_values if name != "verdict"]
+
+
+def _left_out_text(comparison: BaselineComparison) -> str:
+    """Return a few words that name the metrics which were not compared because they are redefined, or ""."""
+    names = ", ".join(_left_out(comparison))
+    return printable(f"leaving out {names}") if names else ""
 
 
 def _gate_value(change: BaselineChange, comparison: BaselineComparison) -> str:
@@ -171,10 +188,14 @@ def _notes(comparison: BaselineComparison) -> Iterator[NoteLine]:
     """Yield what may explain a regression, what was not compared, and then the changes that are no regressions."""
     if comparison.worse and comparison.why_unknown:
         yield NoteLine("Untested", comparison.why_unknown)
+    left_out = _left_out(comparison)
+    if left_out:
+        yield NoteLine("Untested", f"chaosctl has redefined {', '.join(left_out)} since the baseline. Save a new one.")
     for edit in comparison.edits:
         if edit.is_comparable:
             yield NoteLine("Edited", f"{edit.key}: {_edit_text(edit)}")
-    tolerated = [change for change in comparison.changes if not change.is_worse and not change.may_be_machine]
+    compared = [change for change in comparison.changes if change.what not in left_out]
+    tolerated = [change for change in compared if not change.is_worse and not change.may_be_machine]
     yield from _uncompared_notes(tolerated)
     yield from _sensitivity_notes(comparison.sensitivity)
     yield from _tolerated_notes(tolerated)

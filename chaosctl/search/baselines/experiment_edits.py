@@ -16,6 +16,7 @@ from chaosctl.experiment.values import TomlTable, duration_text, toml_text
 from chaosctl.recording.files.search_documents import BaselineEdit
 from chaosctl.runner.plan import Plan
 from chaosctl.support.masking import mask
+from chaosctl.support.text import plural
 from chaosctl.support.user_code import UserCode
 
 IGNORED_KEYS = ("name", "description", "highlight", "seed", "swarm", "code_folder")
@@ -28,6 +29,11 @@ LOAD_KEYS = (("workload", "kind"), ("workload", "rate"))
 """The keys that change the conditions even if only their default has changed, because clients send other operations."""
 
 OTHER_CONDITIONS = "The baseline was measured under different conditions."
+
+OTHER_DEFAULT_PLAN = (
+    "The default plan has changed since the baseline was saved, through an upgrade of chaosctl or an edit of the file. "
+    "Save a new baseline."
+)
 
 
 def edits_between(before: Plan, now: Plan) -> Iterator[BaselineEdit]:
@@ -51,10 +57,36 @@ def conditions_of(experiment: Experiment) -> TomlTable:
     return {key: mask(value) for key, value in data.items() if key not in left_out}
 
 
-def edited_conditions(before: TomlTable, now: Experiment) -> list[BaselineEdit]:
-    """Return how an experiment differs from an earlier result of `conditions_of`."""
-    changed = _changed_values(before, conditions_of(now))
-    return [_edit(path_text(path), old, new, is_comparable=False) for path, old, new in changed]
+def edited_conditions(before: TomlTable, now: Experiment) -> tuple[str, list[BaselineEdit]]:
+    """Return why an experiment cannot be compared with an earlier result of `conditions_of`, or "", and the edits.
+
+    The user has not written the faults of a default plan, so one edit stands for all their keys.
+    """
+    conditions = conditions_of(now)
+    old_plan, new_plan = _default_plan_in(before), _default_plan_in(conditions)
+    has_other_plan = bool(old_plan and new_plan) and old_plan != new_plan
+    edits = [_edit_of_plan(old_plan, new_plan)] if has_other_plan else []
+    for path, old, new in _changed_values(before, conditions):
+        if not (has_other_plan and path[0] == "faults"):
+            edits.append(_edit(path_text(path), old, new, is_comparable=False))
+    if has_other_plan:
+        return OTHER_DEFAULT_PLAN, edits
+    return OTHER_CONDITIONS if edits else "", edits
+
+
+def _default_plan_in(conditions: TomlTable) -> list[TomlTable]:
+    """Return the faults if they are a default plan, which marks each of them as `adaptive`. Otherwise return none."""
+    faults = conditions.get("faults")
+    if isinstance(faults, list) and all(isinstance(fault, dict) and fault.get("adaptive") for fault in faults):
+        return faults
+    return []
+
+
+def _edit_of_plan(before: list[TomlTable], now: list[TomlTable]) -> BaselineEdit:
+    old, new = (f"{len(faults)} {plural(len(faults), 'fault')}" for faults in (before, now))
+    if old == new:
+        new = f"{new} with other keys"
+    return BaselineEdit(key="the default plan", before=old, now=new, is_comparable=False)
 
 
 def _edit(key: str, old: Any, new: Any, *, is_comparable: bool) -> BaselineEdit:

@@ -6,11 +6,13 @@ from typing import TypeVar
 
 import msgspec
 
+from chaosctl.recording.files.baseline_migration import BASELINE_FORMAT, READABLE_FORMATS, migrate_baseline
 from chaosctl.recording.files.folder import write_text
 from chaosctl.support.error_messages import cannot_read
 from chaosctl.support.errors import BadInput
 
-FORMAT_VERSION = 2
+MAX_DEPTH = 40
+"""Bounds the recursion of all code that reads a baseline. The deepest part is an experiment, which has fewer levels."""
 
 T = TypeVar("T")
 
@@ -27,20 +29,54 @@ def write(baseline: msgspec.Struct, path: Path) -> None:
 
 
 def decode(path: Path, kind: type[T]) -> T:
-    """Return the contents of a simulated or a real baseline. Raises BadInput if it is missing or malformed."""
+    """Return a simulated or a real baseline, migrated if it is old. Raises BadInput if it is missing or malformed."""
     try:
-        content = msgspec.json.decode(path.read_bytes())
-        if not isinstance(content, dict) or content.get("format") != FORMAT_VERSION:
-            raise BadInput.in_file(path, "this baseline is from another version of chaosctl. Save a new one.")
-        return msgspec.convert(content, kind)
+        content = msgspec.json.decode(path.read_text(encoding="utf-8-sig"))
+        _limit_depth(content)
+        _check_format(path, msgspec.convert(content, _Versioned).format)
+        return msgspec.convert(migrate_baseline(content), kind)
     except FileNotFoundError:
         raise BadInput.in_file(
             path, "no baseline. To save one, run `chaosctl run --save-baseline EXPERIMENT`."
         ) from None
     except OSError as error:
         raise cannot_read(path, error) from error
-    except (msgspec.MsgspecError, UnicodeDecodeError) as error:
+    except UnicodeDecodeError as error:
+        raise BadInput.in_file(path, "is not UTF-8. Convert it to that encoding, or save a new baseline.") from error
+    except RecursionError:
+        raise BadInput.in_file(
+            path, f"not a baseline: it is nested more than {MAX_DEPTH} levels deep. Save a new one."
+        ) from None
+    except msgspec.MsgspecError as error:
         raise BadInput.in_file(path, f"not a baseline: {error}. Save a new one.") from error
+
+
+class _Versioned(msgspec.Struct):
+    """What baselines of all formats have."""
+
+    format: int
+
+
+def _check_format(path: Path, number: int) -> None:
+    if number > BASELINE_FORMAT:
+        raise BadInput.in_file(
+            path,
+            f"this baseline has format {number}, so a newer chaosctl has saved it. This one reads up to format "
+            f"{BASELINE_FORMAT}. Upgrade chaosctl, or save a new baseline with this version.",
+        )
+    if number not in READABLE_FORMATS:
+        raise BadInput.in_file(path, f"this baseline has format {number}, which no release wrote. Save a new one.")
+
+
+def _limit_depth(value: object, depth: int = 0) -> None:
+    """Raise RecursionError beyond MAX_DEPTH, as the parser does for a still deeper value."""
+    if depth > MAX_DEPTH:
+        raise RecursionError
+    if isinstance(value, dict):
+        value = list(value.values())
+    if isinstance(value, list):
+        for entry in value:
+            _limit_depth(entry, depth + 1)
 
 
 def _json_by_line(value: object) -> str:

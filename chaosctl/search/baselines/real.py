@@ -5,11 +5,12 @@ median latency without faults, or the number of requests that graceful shutdowns
 This module measures, and `baselines/real_regressions.py` decides.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from pathlib import Path
 from typing import Annotated, Any, Literal
 
 import msgspec
+from msgspec.structs import replace
 
 from chaosctl.analysis.facts.drains import drains_of
 from chaosctl.analysis.facts.node_lifetimes import downtimes_of
@@ -20,9 +21,11 @@ from chaosctl.analysis.metrics.latencies import Latencies
 from chaosctl.analysis.metrics.outages import outages_of
 from chaosctl.analysis.verdict.busy_machine import delays_of, describe_disturbance, disturbed_spans
 from chaosctl.analysis.verdict.idle_machine_bounds import dropped_if_idle
+from chaosctl.recording.files.baseline_migration import BASELINE_FORMAT
 from chaosctl.recording.recording import Recording
 from chaosctl.recording.spans import Span, intersect_spans, merge_spans, overlapping_spans, total_length_ns
 from chaosctl.runner.runtimes.cpu_probe import CpuSpeed
+from chaosctl.search.baselines.definitions import revisions_of
 from chaosctl.search.baselines.file import decode
 from chaosctl.support.units import NS_PER_S
 
@@ -36,7 +39,7 @@ WITHOUT_FAULTS = "without faults"
 DIGITS = 6
 
 
-class LossKey(msgspec.Struct, frozen=True, omit_defaults=True):
+class LossKey(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
     """What a loss measures: a metric of the whole run, of a part of it, of one fault, or of one operation."""
 
     metric: Literal["downtime", "availability", "dropped-requests", "latency-p50"]
@@ -45,7 +48,7 @@ class LossKey(msgspec.Struct, frozen=True, omit_defaults=True):
     operation: str = ""
 
 
-class ClientLoss(msgspec.Struct, kw_only=True, omit_defaults=True):
+class ClientLoss(msgspec.Struct, kw_only=True, omit_defaults=True, forbid_unknown_fields=True):
     """A downtime or a latency in seconds, the ratio of requests that failed, or a number of dropped requests."""
 
     key: LossKey
@@ -59,7 +62,7 @@ class ClientLoss(msgspec.Struct, kw_only=True, omit_defaults=True):
     """The denominator of a ratio: the number of requests, or in a closed loop their nanoseconds."""
 
 
-class BaselineRun(msgspec.Struct, kw_only=True):
+class BaselineRun(msgspec.Struct, kw_only=True, forbid_unknown_fields=True):
     """One run that had a verdict."""
 
     seed: int
@@ -70,13 +73,32 @@ class BaselineRun(msgspec.Struct, kw_only=True):
     losses: list[ClientLoss]
 
 
-class RealBaseline(msgspec.Struct, kw_only=True):
+class RealBaseline(msgspec.Struct, kw_only=True, forbid_unknown_fields=True):
     """The contents of NAME.baseline.json for a real program."""
 
     format: int
+    revisions: dict[str, int] = {}
+    """By metric, the revision of the definition that gave its values."""
     conditions: dict[str, Any]
     """The keys of the experiment that later runs must share: see `conditions_of`."""
     runs: Annotated[list[BaselineRun], msgspec.Meta(min_length=RUN_COUNT)]
+
+    @property
+    def metric_names(self) -> list[str]:
+        return _metric_names(self.runs)
+
+    def runs_without(self, metrics: Collection[str]) -> list[BaselineRun]:
+        """Return the runs without any loss of these metrics."""
+        runs = []
+        for run in self.runs:
+            runs.append(replace(run, losses=[loss for loss in run.losses if loss.key.metric not in metrics]))
+        return runs
+
+
+def create(conditions: dict[str, Any], runs: list[BaselineRun]) -> RealBaseline:
+    """Return the baseline to save for these runs."""
+    revisions = revisions_of(_metric_names(runs))
+    return RealBaseline(format=BASELINE_FORMAT, revisions=revisions, conditions=conditions, runs=runs)
 
 
 def read(path: Path) -> RealBaseline:
@@ -98,6 +120,11 @@ def measure(recording: Recording, seed: int, cpu: CpuSpeed, fsync_s: float) -> B
     ]
     is_disturbed = bool(describe_disturbance(recording))
     return BaselineRun(seed=seed, cpu=cpu, fsync_s=round(fsync_s, DIGITS), is_disturbed=is_disturbed, losses=losses)
+
+
+def _metric_names(runs: Sequence[BaselineRun]) -> list[str]:
+    """Return the metrics of the first run. Only those that every run has are compared."""
+    return list(dict.fromkeys(loss.key.metric for loss in runs[0].losses))
 
 
 def _downtimes(recording: Recording, machine_spans: list[Span]) -> Iterator[ClientLoss]:

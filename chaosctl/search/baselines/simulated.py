@@ -3,7 +3,8 @@
 `run --simulate --save-baseline` writes it to NAME.baseline.json, beside NAME.toml:
 
     {
-      "format": 2,
+      "format": 3,
+      "revisions": {"availability": 1, ...},
       "experiment": "name = ...",
       "seeds": [{"verdict": "pass", "as_expected": true}, ...],
       "metrics": {"availability/faults": [0.91, 0.88, ...], ...}
@@ -13,7 +14,7 @@ The file includes its experiment, so that `baselines/experiment_edits.py` can te
 """
 
 import math
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from pathlib import Path
 from typing import Self
 
@@ -25,8 +26,10 @@ from chaosctl.analysis.metrics import load as load_metric
 from chaosctl.experiment.model import SIDES, Experiment
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.experiment.values import toml_text
+from chaosctl.recording.files.baseline_migration import BASELINE_FORMAT
 from chaosctl.recording.files.measurements import MetricKey
-from chaosctl.search.baselines.file import FORMAT_VERSION, decode
+from chaosctl.search.baselines.definitions import revisions_of
+from chaosctl.search.baselines.file import decode
 from chaosctl.search.combined_verdict import ExpectedBug, Gate, Runs
 from chaosctl.search.pool.local import JobFailure, Pool
 from chaosctl.search.seed_job import SeedJob, SeedResult, median_bound, plan_of, run_seed
@@ -37,7 +40,7 @@ from chaosctl.support.user_code import UserCode
 SEEDS = range(20)
 
 
-class SeedVerdict(msgspec.Struct, kw_only=True, omit_defaults=True):
+class SeedVerdict(msgspec.Struct, kw_only=True, omit_defaults=True, forbid_unknown_fields=True):
     """The verdict of one seed."""
 
     verdict: str
@@ -51,10 +54,12 @@ class SeedVerdict(msgspec.Struct, kw_only=True, omit_defaults=True):
     """The keys of `Baseline.metrics` whose value in this seed is only a lower bound."""
 
 
-class Baseline(msgspec.Struct, kw_only=True):
+class Baseline(msgspec.Struct, kw_only=True, forbid_unknown_fields=True):
     """The contents of NAME.baseline.json."""
 
     format: int
+    revisions: dict[str, int] = {}
+    """By metric, the revision of the definition that gave its values."""
     experiment: str
     """The experiment that was measured, as TOML."""
     seeds: list[SeedVerdict]
@@ -63,14 +68,21 @@ class Baseline(msgspec.Struct, kw_only=True):
     upper_bounds: dict[str, float] = {}
     """For each metric whose time is known only between two bounds, the median of the seeds' upper bounds."""
 
+    @property
+    def metric_names(self) -> list[str]:
+        return _metric_names(self.metrics)
+
     def sample(self, name: str) -> Sample:
         """Return the values of a metric."""
         return {seed: value for seed, value in enumerate(self.metrics.get(name, [])) if value is not None}
 
     def only_metrics_of(self, experiment: Experiment) -> Self:
         """Return this baseline without the metrics that are no longer measured."""
-        known = {*METRICS, *experiment.own_metrics}
-        kept = {name: values for name, values in self.metrics.items() if MetricKey.parse(name).metric in known}
+        return self.without(set(self.metric_names).difference(METRICS, experiment.own_metrics))
+
+    def without(self, metrics: Collection[str]) -> Self:
+        """Return this baseline without any value of these metrics."""
+        kept = {name: values for name, values in self.metrics.items() if MetricKey.parse(name).metric not in metrics}
         return replace(self, metrics=kept)
 
     def seeds_with_lower_bound(self, name: str, seeds: Iterable[int]) -> set[int]:
@@ -125,8 +137,17 @@ def from_results(experiment_toml: str, results: Sequence[SeedResult]) -> Baselin
         if bound := median_bound(name, (result.own_upper_bounds for result in results)):
             bounds[name] = round(bound, 6)
     return Baseline(
-        format=FORMAT_VERSION, experiment=experiment_toml, seeds=verdicts, metrics=metrics, upper_bounds=bounds
+        format=BASELINE_FORMAT,
+        revisions=revisions_of(_metric_names(metrics)),
+        experiment=experiment_toml,
+        seeds=verdicts,
+        metrics=metrics,
+        upper_bounds=bounds,
     )
+
+
+def _metric_names(keys: Iterable[str]) -> list[str]:
+    return list(dict.fromkeys(MetricKey.parse(key).metric for key in keys))
 
 
 def _as_measured(experiment: Experiment) -> Experiment:

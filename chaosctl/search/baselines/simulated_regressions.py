@@ -30,6 +30,7 @@ from chaosctl.experiment.model import Experiment
 from chaosctl.recording.files.measurements import MetricKey
 from chaosctl.recording.files.search_documents import BaselineChange, BaselineComparison
 from chaosctl.runner.plan import make_plan
+from chaosctl.search.baselines.definitions import left_out
 from chaosctl.search.baselines.experiment_edits import OTHER_CONDITIONS, edits_between
 from chaosctl.search.baselines.simulated import Baseline, failures_among, from_results, gate_of, simulate_seeds
 from chaosctl.search.seed_job import SeedJob, SeedResult, plan_of
@@ -42,8 +43,13 @@ MOST_IMPORTANT = ("verdict", *ANOMALY_METRICS, "downtime", "availability")
 """The changes that a reader cares about most, in the order in which they are listed."""
 
 
-def compare_with(before: Baseline, experiment: Experiment, file: str, workers: int) -> BaselineComparison:
-    """Run an experiment with the seeds of its baseline, and report the changes. `file` is what the user called it."""
+def compare_with(
+    before: Baseline, experiment: Experiment, file: str, workers: int, redefined: Collection[str] = ()
+) -> BaselineComparison:
+    """Run an experiment with the seeds of its baseline, and report the changes. `file` is what the user called it.
+
+    The `redefined` metrics are only named.
+    """
     saved_plan = plan_of(SeedJob(before.experiment, seed=0))
     experiment.code.activate()
     plan = make_plan(experiment, seed=0)
@@ -54,10 +60,10 @@ def compare_with(before: Baseline, experiment: Experiment, file: str, workers: i
         return replace(comparison, why_unknown=OTHER_CONDITIONS)
 
     kept = before.only_metrics_of(experiment)
-    removed = {MetricKey.parse(name).metric for name in before.metrics if name not in kept.metrics}
+    removed = set(before.metric_names).difference(kept.metric_names)
     if removed:
         comparison.why_unknown = f"The baseline has metrics that are no longer measured: {', '.join(sorted(removed))}."
-    elif not kept.metrics:
+    elif not kept.without(redefined).metrics:
         comparison.why_unknown = "The baseline has no metrics."
 
     results = simulate_seeds(experiment, range(len(before.seeds)), workers)
@@ -65,16 +71,20 @@ def compare_with(before: Baseline, experiment: Experiment, file: str, workers: i
     comparison.has_run_error = exit_code is ExitCode.RUN_ERROR
     if exit_code is ExitCode.UNKNOWN:
         comparison.why_unknown = f"Every seed is unknown: {as_clause(results[0].why)}."
-    changes = changes_in(results, kept, experiment)
+    changes = changes_in(results, kept, experiment, redefined)
     return replace(comparison, worse=len({change.what for change in changes if change.is_worse}), changes=changes)
 
 
-def changes_in(results: list[SeedResult], before: Baseline, experiment: Experiment) -> list[BaselineChange]:
+def changes_in(
+    results: list[SeedResult], before: Baseline, experiment: Experiment, redefined: Collection[str] = ()
+) -> list[BaselineChange]:
     """Return how the results of a baseline's seeds differ from it."""
     named = set(experiment.shown_metrics)
     failed_seeds = {result.seed for result in failures_among(results, experiment)}
     # The new results are only compared and never saved, so they need no text of the experiment.
-    return find_changes(before, from_results("", results), experiment.expect.tolerance, named, failed_seeds)
+    return find_changes(
+        before, from_results("", results), experiment.expect.tolerance, named, failed_seeds, redefined=redefined
+    )
 
 
 # Which differences are regressions.
@@ -86,11 +96,15 @@ def find_changes(
     tolerance: float | None,
     named: Collection[str] = (),
     failed_seeds: Collection[int] = (),
+    *,
+    redefined: Collection[str] = (),
 ) -> list[BaselineChange]:
     """Compare two baselines. Regressions come first, then by `_importance` and size.
 
     `named` has the metrics that the experiment names. These can regress even if they count internal work.
+    The `redefined` ones are named last, without their values.
     """
+    before, now = before.without(redefined), now.without(redefined)
     if tolerance is None:
         tolerance = DEFAULT_TOLERANCE
     names = dict.fromkeys([*before.metrics, *now.metrics])
@@ -105,7 +119,8 @@ def find_changes(
         if change.is_worse and change.what in INTERNAL_WORK and change.what not in named:
             change = replace(change, is_worse=False, is_internal=True)
         changes.append(change)
-    return sorted(changes, key=lambda change: (not change.is_worse, _importance(change), -_relative_size(change)))
+    changes.sort(key=lambda change: (not change.is_worse, _importance(change), -_relative_size(change)))
+    return [*changes, *map(left_out, redefined)]
 
 
 def _verdict_changes(before: Baseline, now: Baseline, failed_seeds: Collection[int]) -> Iterator[BaselineChange]:

@@ -15,6 +15,7 @@ from typer.testing import CliRunner
 
 from chaosctl.cli.app import app
 from chaosctl.experiment.load import load, load_file
+from chaosctl.recording.files.baseline_migration import BASELINE_FORMAT
 from chaosctl.recording.files.folder import LAST_COMMAND_FILE
 from chaosctl.recording.files.stored_run import read_run
 from chaosctl.reports.screen.baseline import saved_text
@@ -22,7 +23,7 @@ from chaosctl.reports.screen.of_run import screen_of
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.plan import make_plan
 from chaosctl.search.baselines.experiment_edits import edits_between
-from chaosctl.search.baselines.file import FORMAT_VERSION, path_of
+from chaosctl.search.baselines.file import path_of
 from chaosctl.search.baselines.simulated import SEEDS, Baseline, SeedVerdict, from_results, read, simulate_seeds
 from chaosctl.search.baselines.simulated_regressions import changes_in, compare_with, find_changes
 from chaosctl.search.seed_job import Failures, SeedResult
@@ -46,7 +47,7 @@ def make_baseline(verdict="pass", violated=(), **metrics):
         values[name] = given if isinstance(given, list) else [given] * SEED_COUNT
 
     seed = SeedVerdict(verdict=verdict, as_expected=verdict == "pass", why=f"said {verdict}", violated=list(violated))
-    return Baseline(format=FORMAT_VERSION, experiment="", seeds=[seed] * SEED_COUNT, metrics=values)
+    return Baseline(format=BASELINE_FORMAT, experiment="", seeds=[seed] * SEED_COUNT, metrics=values)
 
 
 @pytest.mark.parametrize(
