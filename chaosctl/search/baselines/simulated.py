@@ -16,7 +16,7 @@ The file includes its experiment, so that `baselines/experiment_edits.py` can te
 import math
 from collections.abc import Collection, Iterable, Sequence
 from pathlib import Path
-from typing import Self
+from typing import Annotated, Self
 
 import msgspec
 from msgspec.structs import replace
@@ -43,7 +43,7 @@ SEEDS = range(20)
 class SeedVerdict(msgspec.Struct, kw_only=True, omit_defaults=True, forbid_unknown_fields=True):
     """The verdict of one seed."""
 
-    verdict: str
+    verdict: Annotated[str, msgspec.Meta(pattern="^(pass|fail|unknown)$")]
     as_expected: bool
     why: str = ""
     violated: list[str] = []
@@ -201,7 +201,6 @@ def read(path: Path, code_folder: str | None = None) -> Baseline:
         plan_of(SeedJob(text, seed=0))
     except BadInput as error:
         first = error.diagnostics[0]
-        raise BadInput.in_file(
-            path, f"its experiment no longer works: {first.path}: {first.what} Save a new one."
-        ) from error
+        where = f"{first.path}: " if first.path else ""
+        raise BadInput.in_file(path, f"its experiment no longer works: {where}{first.what} Save a new one.") from error
     return replace(baseline, experiment=text)

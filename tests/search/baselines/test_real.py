@@ -243,6 +243,14 @@ def test_a_job_repeats_only_a_run_that_looks_worse(chaosctl):
     assert "FAIL" in CliRunner().invoke(app, "report results/one/latest").stdout
     assert "Downtime" in chaosctl("--save-baseline", [SLOWER] * RUN_COUNT, exit_code=0)
 
+    file = Path("one.baseline.json")
+    content = json.loads(file.read_text())
+    content["revisions"]["downtime"] = 1
+    for run in content["runs"]:
+        run["losses"][0].update(value=0, upper_bound=0)
+    file.write_text(json.dumps(content))
+    assert "leaving out downtime" in unwrapped(chaosctl("--baseline", [SAME], exit_code=0))
+
 
 @pytest.mark.parametrize("versions", [[FAILING], [SAME, FAILING]])
 def test_a_failure_is_not_saved(chaosctl, versions):
