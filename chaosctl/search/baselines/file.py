@@ -6,8 +6,8 @@ from typing import TypeVar
 
 import msgspec
 
-from chaosctl.recording.files.baseline_migration import BASELINE_FORMAT, READABLE_FORMATS, migrate_baseline
 from chaosctl.recording.files.folder import write_text
+from chaosctl.recording.migration.baselines import BASELINE_FORMAT, READABLE_FORMATS, migrate_baseline
 from chaosctl.support.error_messages import cannot_read
 from chaosctl.support.errors import BadInput
 

@@ -21,7 +21,7 @@ from chaosctl.analysis.metrics.latencies import Latencies
 from chaosctl.analysis.metrics.outages import outages_of
 from chaosctl.analysis.verdict.busy_machine import delays_of, describe_disturbance, disturbed_spans
 from chaosctl.analysis.verdict.idle_machine_bounds import dropped_if_idle
-from chaosctl.recording.files.baseline_migration import BASELINE_FORMAT
+from chaosctl.recording.migration.baselines import BASELINE_FORMAT
 from chaosctl.recording.recording import Recording
 from chaosctl.recording.spans import Span, intersect_spans, merge_spans, overlapping_spans, total_length_ns
 from chaosctl.runner.runtimes.cpu_probe import CpuSpeed

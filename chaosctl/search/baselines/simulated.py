@@ -26,8 +26,8 @@ from chaosctl.analysis.metrics import load as load_metric
 from chaosctl.experiment.model import SIDES, Experiment
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.experiment.values import toml_text
-from chaosctl.recording.files.baseline_migration import BASELINE_FORMAT
 from chaosctl.recording.files.measurements import MetricKey
+from chaosctl.recording.migration.baselines import BASELINE_FORMAT
 from chaosctl.search.baselines.definitions import revisions_of
 from chaosctl.search.baselines.file import decode
 from chaosctl.search.combined_verdict import ExpectedBug, Gate, Runs

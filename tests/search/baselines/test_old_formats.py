@@ -18,8 +18,8 @@ from chaosctl.analysis.metrics.clients import Availability
 from chaosctl.cli.app import app
 from chaosctl.cli.baselines import prepare
 from chaosctl.experiment.load import load_file
-from chaosctl.recording.files.baseline_migration import BASELINE_FORMAT
 from chaosctl.recording.files.search_documents import BaselineComparison
+from chaosctl.recording.migration.baselines import BASELINE_FORMAT
 from chaosctl.reports.screen.baseline import brief_text
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.run import run_in_simulation

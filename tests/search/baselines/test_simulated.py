@@ -15,9 +15,9 @@ from typer.testing import CliRunner
 
 from chaosctl.cli.app import app
 from chaosctl.experiment.load import load, load_file
-from chaosctl.recording.files.baseline_migration import BASELINE_FORMAT
 from chaosctl.recording.files.folder import LAST_COMMAND_FILE
 from chaosctl.recording.files.stored_run import read_run
+from chaosctl.recording.migration.baselines import BASELINE_FORMAT
 from chaosctl.reports.screen.baseline import saved_text
 from chaosctl.reports.screen.of_run import screen_of
 from chaosctl.runner.catalogue import catalogue
