@@ -1,34 +1,42 @@
-"""Files are UTF-8 in every locale, and each symbol that chaosctl prints is readable in every code page."""
+"""Files are UTF-8 in every locale, and reports are readable in every code page."""
 
 import ast
 import io
+import os
 import re
-import unicodedata
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
 
 import chaosctl
-from chaosctl.support.encodings import use_fallbacks
+from chaosctl.reports.wording.symbols import fall_back_to_ascii
 
 PACKAGE = Path(chaosctl.__file__).parent
 
-FOR_BROWSERS = ("reports/html/", "play/")
 
-
-def printed(text, encoding):
-    stream = io.TextIOWrapper(io.BytesIO(), encoding, write_through=True)
-    use_fallbacks(stream)
-    stream.write(text)
-    return stream.buffer.getvalue().decode(encoding)
-
-
-@pytest.mark.parametrize(
-    ("encoding", "expected"),
-    [("cp1252", r"+ n1 -> \u8111 +#"), ("cp936", "+ n1 ─> 脑 ┬█"), ("utf-8", "✓ n1 ─► 脑 ┬█")],
-)
+@pytest.mark.parametrize(("encoding", "expected"), [("cp1252", r"+ -> \u8111 >="), ("cp936", "+ ─> 脑 ≥")])
 def test_only_what_the_encoding_lacks_is_replaced(encoding, expected):
-    assert printed("✓ n1 ─► 脑 ┬█", encoding) == expected
+    stream = io.TextIOWrapper(io.BytesIO(), encoding, write_through=True)
+    fall_back_to_ascii(stream)
+    stream.write("✓ ─► 脑 ≥")
+    assert stream.buffer.getvalue().decode(encoding) == expected
+
+
+@pytest.mark.conformance
+@pytest.mark.processes
+def test_a_report_is_readable_in_a_terminal_that_lacks_our_symbols(tmp_path):
+    """Only the user's own text becomes an escape sequence."""
+    fault = '{ name = "f", kind = "crash", target = "leader", at = "500ms", duration = "200ms" }'
+    lines = ['description = "\N{SNOWMAN}"', 'duration = "1s"', 'system.pattern = "raft"', f"faults = [{fault}]"]
+    (tmp_path / "a.toml").write_text("\n".join(lines), encoding="utf-8")
+    printed = b""
+    for words in (["run", "--simulate", "--seed", "1", "a.toml"], ["report", "--all", "a"]):
+        command = [sys.executable, "-m", "chaosctl", *words]
+        variables = os.environ | {"PYTHONIOENCODING": "ascii"}
+        printed += subprocess.run(command, cwd=tmp_path, env=variables, capture_output=True, check=True).stdout
+    assert set(re.findall(r"\\[ux][0-9a-f]+", printed.decode("ascii"))) == {r"\u2603"}
 
 
 def syntax_nodes(wanted_text):
@@ -43,22 +51,6 @@ def syntax_nodes(wanted_text):
                 docstrings.add(node.value)
             elif hasattr(node, "lineno") and node not in docstrings:
                 yield f"{name}:{node.lineno}", node
-
-
-@pytest.mark.thorough
-def test_every_symbol_has_a_fallback():
-    unreadable = {}
-    for place, node in syntax_nodes(r"[^\x00-\x7f]|\\[uUN]"):
-        if isinstance(node, ast.Constant) and isinstance(node.value, str) and not place.startswith(FOR_BROWSERS):
-            for symbol in filter(is_symbol, node.value):
-                if printed(symbol, "ascii").startswith("\\"):
-                    unreadable[symbol] = place
-    assert unreadable == {}, "add them to chaosctl/support/encodings.py"
-
-
-def is_symbol(character):
-    """Letters and signs of currencies are none: we have them only to read the input of users."""
-    return not character.isascii() and unicodedata.category(character).startswith(("Sm", "So", "P", "No", "Zs"))
 
 
 @pytest.mark.thorough

@@ -21,7 +21,7 @@ from chaosctl.reports.sequence.diagram import Diagram, DiagramRow, Lifeline
 from chaosctl.reports.sequence.sentences import has_shaft, in_rows, sentence_of
 from chaosctl.reports.sequence.steps import Arrow, Note
 from chaosctl.reports.wording.formatting import glue_units, time_text
-from chaosctl.reports.wording.symbols import UNICODE, Symbols
+from chaosctl.reports.wording.symbols import Symbols
 from chaosctl.support.text import printable, wrap_words
 
 MAX_SPACING = 26
@@ -39,7 +39,6 @@ MAX_LINES_PER_ROW = 2
 
 SIGN_BY_STATUS = {"running": "│", "leader": "┃", "paused": "┊", "down": " "}
 SIGN_BY_NOTE_KIND = {"fault": "✗", "violation": "✗", "pause": "‖", "fold": "⋮"}
-TO_ASCII = str.maketrans("│┃┊├┤┼─◄►●‖✗⋮╏", "|H:+++-<>*=x:#")
 
 
 def diagram_lines(diagram: Diagram, symbols: Symbols, width: int) -> list[str]:
@@ -62,7 +61,7 @@ def diagram_lines(diagram: Diagram, symbols: Symbols, width: int) -> list[str]:
         lines.append(shown_time.ljust(margin) + first)
         lines += [" " * margin + line for line in others]
         last_time = time
-    return [_in_symbols(line, symbols).rstrip() for line in lines]
+    return [symbols.spell(line).rstrip() for line in lines]
 
 
 def trace_lines(trace: Diagram, symbols: Symbols, width: int) -> Iterator[str]:
@@ -82,7 +81,7 @@ def trace_lines(trace: Diagram, symbols: Symbols, width: int) -> Iterator[str]:
         first = drawing[:time_column] + time.rjust(text_column - time_column - 2)
         for left, line in zip_longest([first], wrapped(text), fillvalue=""):
             whole = (left or below)[:text_column].ljust(text_column) + line
-            yield _in_symbols(whole, symbols).replace("\N{NO-BREAK SPACE}", " ").rstrip()
+            yield symbols.spell(whole).replace("\N{NO-BREAK SPACE}", " ").rstrip()
 
     yield from beside("  " + "".join(name.ljust(spacing) for name in names), "sec", _legend(trace), "")
     for steps in in_rows(trace.steps, lambda steps: len(wrapped(sentence_of(steps, nodes)))):
@@ -101,10 +100,6 @@ def _legend(trace: Diagram) -> str:
     statuses = {status for row in trace.rows() for status in row.statuses}
     signs = [f"{SIGN_BY_STATUS[status]} {status}" for status in ("leader", "paused") if status in statuses]
     return printable(f"({'; '.join([*casts, *signs])})") if casts or signs else ""
-
-
-def _in_symbols(text: str, symbols: Symbols) -> str:
-    return text if symbols is UNICODE else text.translate(TO_ASCII)
 
 
 def _initials(names: list[str]) -> list[str]:

@@ -35,8 +35,7 @@ from chaosctl.reports.timeline.by_fault import fault_timeline_of
 from chaosctl.reports.timeline.facts import MAX_FACTS, facts_of, first_facts
 from chaosctl.reports.wording.commands import run_argument, transcript_command
 from chaosctl.reports.wording.formatting import join_nonempty, time_text
-from chaosctl.reports.wording.symbols import Symbols, symbols_for
-from chaosctl.support.encodings import use_fallbacks
+from chaosctl.reports.wording.symbols import Symbols, fall_back_to_ascii, symbols_for
 from chaosctl.support.text import plural, printable
 
 MAX_LOG_LINES = 300
@@ -46,7 +45,7 @@ Section = list[RenderableType]
 
 def standard_console() -> Console:
     """Return a console on stdout that replaces the characters which its encoding lacks."""
-    use_fallbacks(sys.stdout)
+    fall_back_to_ascii(sys.stdout)
     return Console(highlight=False, emoji=False)
 
 

@@ -6,6 +6,8 @@
 These are two verdicts, and availability over time: the percentage of operations that succeeded in time.
 """
 
+import codecs
+import io
 from dataclasses import dataclass
 
 from chaosctl.support.text import can_encode
@@ -27,13 +29,12 @@ class Symbols:
     """A fault is active."""
     separator: str
     ellipsis: str
-    at_least: str
-    dash: str
-    """It joins the two ends of a range."""
+    replacements: dict[int, str]
+    """For `str.translate`: what stands for each sign of a text that was written in Unicode."""
 
     def spell(self, text: str) -> str:
-        """Return a text whose numbers have the signs of this character set."""
-        return text.replace(UNICODE.at_least, self.at_least).replace(UNICODE.dash, self.dash)
+        """Return a text with the signs of this character set."""
+        return text.translate(self.replacements)
 
     def level(self, share: float | None) -> str:
         """Return the symbol for an availability from 0 to 1. `share` is None if the clients had nothing to send.
@@ -58,8 +59,7 @@ UNICODE = Symbols(
     fault="━",
     separator="·",
     ellipsis="…",
-    at_least="≥",
-    dash="–",
+    replacements={},
 )
 
 ASCII = Symbols(
@@ -70,8 +70,9 @@ ASCII = Symbols(
     fault="=",
     separator="-",
     ellipsis="...",
-    at_least=">=",
-    dash="-",
+    replacements=str.maketrans("│┃┊├┤┼─◄►●‖✗⋮╏", "|H:+++-<>*=x:#")
+    | str.maketrans("✓·━▁▂▃▄▅▆▇█▲✕╫–", "+.=1234567#^x|-")
+    | str.maketrans({"≥": ">=", "→": "->", "↛": "-/>", "…": "..."}),
 )
 
 
@@ -79,3 +80,19 @@ def symbols_for(encoding: str) -> Symbols:
     """Return UNICODE if the encoding supports it, otherwise ASCII."""
     all_characters = "".join(str(part) for part in vars(UNICODE).values())
     return UNICODE if can_encode(all_characters, encoding) else ASCII
+
+
+def fall_back_to_ascii(stream: object) -> None:
+    """Let a text stream spell in ASCII what its encoding lacks, so that it never raises.
+
+    What is no sign of ours, such as a name in Chinese, gets its escape sequence.
+    """
+    codecs.register_error(__name__, _spell_in_ascii)
+    if isinstance(stream, io.TextIOWrapper):
+        stream.reconfigure(errors=__name__)
+
+
+def _spell_in_ascii(error: UnicodeError) -> tuple[str, int]:
+    assert isinstance(error, UnicodeEncodeError), "only output has this handler"
+    spelled = ASCII.spell(error.object[error.start : error.end])
+    return spelled.encode("ascii", "backslashreplace").decode(), error.end
