@@ -65,7 +65,7 @@ def select(files: Sequence[str], expression: str) -> list[str]:
     def matches(file: str) -> bool:
         text = os.path.relpath(file, shared).replace(os.sep, "/").removesuffix(".toml")
         with suppress(OSError, ValueError, RecursionError):  # Loading reports that.
-            text += f" {tomli.loads(Path(file).read_text(encoding='utf-8')).get('name', '')}"
+            text += f" {tomli.loads(Path(file).read_text(encoding='utf-8-sig')).get('name', '')}"
         return any(all((word in text.lower()) != bool(negation) for *negation, word in each) for each in alternatives)
 
     if selected := list(filter(matches, files)):
@@ -76,7 +76,7 @@ def select(files: Sequence[str], expression: str) -> list[str]:
 def may_be_experiment(file: Path) -> bool:
     """Return False only for valid TOML that is clearly about something else. Raises OSError."""
     try:
-        data = tomli.loads(file.read_text(encoding="utf-8"))
+        data = tomli.loads(file.read_text(encoding="utf-8-sig"))
     except (ValueError, RecursionError):
         return True
     if not data or data.keys() & EXPERIMENT_KEYS:

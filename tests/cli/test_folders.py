@@ -64,3 +64,27 @@ def test_simulations_run_side_by_side_and_ctrl_c_keeps_what_they_have_recorded()
         finally:
             command.kill()
     assert sorted(file.parts[1] for file in Path("results").glob("*/latest/verdict.json")) == ["a", "b"]
+
+
+@pytest.mark.parametrize(("last", "exit_code"), [('system.pattern = "rafft"', 2), (PASSING_EXPERIMENT, 4)])
+def test_validate_continues_after_a_file_that_needs_compose(last, exit_code, monkeypatch):
+    monkeypatch.setenv("PATH", "")
+    compose = 'system.compose = "compose.yaml"\nworkload.scenario = ["true"]'
+    write({"chaos/a.toml": compose, "chaos/compose.yaml": "services: { api: { image: a } }", "chaos/b.toml": last})
+    result = chaosctl("validate --json chaos")
+    assert [json.loads(line)["valid"] for line in result.stdout.splitlines()] == [False, exit_code == 4]
+    assert result.exit_code == exit_code
+
+
+def test_a_byte_order_mark_does_not_change_which_files_are_experiments():
+    write({"chaos/good.toml": PASSING_EXPERIMENT})
+    Path("chaos/pyproject.toml").write_text("[project]", encoding="utf-8-sig")
+    assert chaosctl("validate chaos").exit_code == 0
+
+
+@pytest.mark.thorough
+def test_a_printed_command_does_not_turn_a_file_name_into_an_option():
+    write({"-a.toml": FAILING_EXPERIMENT})
+    printed = chaosctl("run --simulate ./-a.toml").stdout
+    command = next(line for line in printed.splitlines() if "chaosctl run" in line).partition("chaosctl ")[2]
+    assert chaosctl(command).exit_code == 1
