@@ -22,13 +22,16 @@ PHASES_BY_WORD = {"before": "before", "during": "faults", "after": "after"}
 SIDES_BY_WORD = {"majority": "majority", "minority": "minority", "larger": "majority", "smaller": "minority"}
 
 THRESHOLD_SYNTAX = (
-    r"^\s*([^<>=!\s]+)\s*(<=|>=|==|<|>)\s*(-?[0-9.]+(?:\s*[a-z%/]+)?)"
+    r"^\s*([^<>≤≥=!\s]+)\s*(<=|>=|==|<|>|≤|≥)\s*(-?[0-9.]+(?:\s*[a-z%/]+)?)"
     r"(?:\s+for\s+(\S+))?"
     rf"(?:\s+on\s+the\s+({'|'.join(SIDES_BY_WORD)})\s+side|\s+on\s+(\S+))?"
     r"(?:\s+in\s+(\S+))?"
     rf"(?:\s+({'|'.join(PHASES_BY_WORD)})\s+faults)?\s*$"
 )
 """A comparison, and then its scope in the words of a report. The groups have no names, because JSON Schema uses it."""
+
+ASCII_OPERATORS = str.maketrans({"≤": "<=", "≥": ">="})
+"""A file may have the signs that reports print. Later code sees only one spelling."""
 
 KEYS_BY_OPERATOR = {"<": ("max",), "<=": ("max",), ">": ("min",), ">=": ("min",), "==": ("min", "max")}
 
@@ -49,7 +52,7 @@ def write_out_thresholds(data: TomlTable, diagnostics: Diagnostics) -> None:
     """Replace each threshold that is a valid text by its table. `convert_thresholds` reports the other texts."""
     thresholds = _thresholds_in(data)
     for number, text in enumerate(thresholds):
-        if isinstance(text, str) and (parts := re.match(THRESHOLD_SYNTAX, text)):
+        if isinstance(text, str) and (parts := re.match(THRESHOLD_SYNTAX, text.translate(ASCII_OPERATORS))):
             thresholds[number] = _WrittenOutThreshold(parts)
             path = ("expect", "thresholds", number)
             diagnostics.written_by_path |= {(*path, key): path for key in thresholds[number]}

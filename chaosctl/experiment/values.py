@@ -35,7 +35,7 @@ MIN_DURATION_S = 1e-9
 MAX_DURATION_S = 1000 * 3600.0
 """Keeps times in nanoseconds well within 64 bits."""
 
-BYTES_PER_UNIT = {"B": 1, "KiB": 1024, "MiB": 1024**2}
+BYTES_PER_UNIT = {"B": 1, "KiB": 1024, "MiB": 1024**2, "GiB": 1024**3, "TiB": 1024**4}
 
 MAX_SIZE_MIB = 4
 """The largest value of a workload. An HTTP response may have 16 MiB, which leaves room for any encoding."""
@@ -45,7 +45,7 @@ MAX_SHOWN_CHARS = 60
 
 _DURATION = re.compile(r"([0-9]+(?:\.[0-9]+)?)\s*(ns|us|ms|s|m|h)")
 
-_SIZE = re.compile(r"([0-9]{1,18})\s*(B|KiB|MiB)")
+_SIZE = re.compile(r"([0-9]{1,18})\s*(B|KiB|MiB|GiB|TiB)")
 
 _PERCENTAGE = re.compile(r"\s*(-?[0-9]*\.?[0-9]+)\s*%\s*")
 
@@ -199,7 +199,8 @@ def parse_size(value: object) -> int:
     """Parse a string such as "8KiB", or a whole number, as bytes. Raises ValueError with a message for the user."""
     match = _SIZE.fullmatch(f"{value}B" if type(value) is int else str(value).strip())
     if match is None:
-        raise ValueError(f'must be a size such as "100B", "8KiB" or "1MiB", not {short_toml_text(value)}.')
+        expected = f'a size of at most {MAX_SIZE_MIB}MiB, such as "100B", "8KiB" or "1MiB"'
+        raise ValueError(f"must be {expected}, not {short_toml_text(value)}.")
     amount, unit = match.groups()
     size = int(amount) * BYTES_PER_UNIT[unit]
     if size > MAX_SIZE_MIB * BYTES_PER_UNIT["MiB"]:

@@ -157,7 +157,7 @@ HISTORY_CHECKS = tuple(dict.fromkeys(chain.from_iterable(data_type.checks for da
 EXPECTED_VALUES = {
     **dict.fromkeys(("long-fork", "multi-register", "rw-register"), 'a list of ["r" or "w", key, value] as value'),
     "list-append": 'a list of ["r" or "append", key, value] as value',
-    **dict.fromkeys(("register", "cas-register"), "cas [old, new]"),
+    **dict.fromkeys(("register", "cas-register"), "cas [old new], or with keys [key [old new]]"),
     **dict.fromkeys(("set", "log", "broadcast"), "reads that return lists"),
     **dict.fromkeys(("queue", "drained-queue"), "drains that return lists"),
     "counter": "integers",
@@ -220,7 +220,8 @@ def _why_it_does_not_fit(name: str, operations: set[str]) -> str:
     supported = DATA_TYPES[name].operations
     if unsupported := sorted(operations - supported):
         return f"model {name} does not support {', '.join(unsupported)}. Valid: {', '.join(sorted(supported))}."
-    return f"the values of the history do not fit model {name}."
+    needs = f", which needs {EXPECTED_VALUES[name]}" if name in EXPECTED_VALUES else ""
+    return f"the values of the history do not fit model {name}{needs}."
 
 
 def _why_none_fits(operations: set[str]) -> str:

@@ -14,7 +14,7 @@ from typing import Any
 
 import msgspec
 
-from chaosctl.analysis.importing.edn import MAX_DEPTH, EdnError, parse_atom, read_all
+from chaosctl.analysis.importing.edn import MAX_DEPTH, EdnError, has_foreign_punctuation, parse_atom, read_all
 
 LINES_PER_BATCH = 1000
 """Bounds memory: the pieces take about ten times the space of the text."""
@@ -104,7 +104,7 @@ def _parse_as_json(text: str, translations: dict[str, str]) -> list[Any] | None:
     pieces = PIECE.findall(text)
     for piece in set(pieces).difference(translations):
         if not piece.isdigit() and piece[0] != '"':
-            translations[piece] = _translate(piece)
+            translations[piece] = INVALID_JSON if has_foreign_punctuation(piece) else _translate(piece)
 
     # This calls `translations.get(piece, piece)`. Whole numbers and strings are JSON already, and so have no entry.
     json = "".join(map(translations.get, pieces, pieces))

@@ -41,6 +41,7 @@ from chaosctl.recording.recording import Recording, RunInfo
 from chaosctl.recording.records import Operation
 from chaosctl.support.error_messages import cannot_read
 from chaosctl.support.errors import BadInput, Diagnostic
+from chaosctl.support.lookalikes import lookalike_advice, with_ascii_twins, without_strings
 
 MAX_DIAGNOSTICS = 20
 """The import stops after this many errors."""
@@ -89,6 +90,7 @@ def import_history(path: Path) -> ImportedHistory:
         return _import_rows("a Jepsen log", file, _log_rows(file))
 
     message = "not a history. Valid formats: EDN or log of Jepsen ({:process 0, :type :invoke, ...}), or JSON."
+    message += lookalike_advice(without_strings(file.first_line))
     source = excerpt(file.first_line)
     raise BadInput([Diagnostic(str(path), 1, 1, "", message, source, len(source))])
 
@@ -163,7 +165,9 @@ class _HistoryFile:
 
     def add_error(self, line: int, message: str, column: int = 1) -> None:
         """Record an error. Raises BadInput once there are MAX_DIAGNOSTICS."""
-        source = excerpt(self.lines[line - 1]) if 0 < line <= len(self.lines) else ""
+        text = self.lines[line - 1] if 0 < line <= len(self.lines) else ""
+        message += lookalike_advice(without_strings(text).partition(";")[0])
+        source = excerpt(text)
         column = min(column, len(source) or 1)
         width = len(source) - column + 1  # Underline the rest of the line.
         self._diagnostics.append(Diagnostic(str(self.path), line, column, "", message, source, width))
@@ -231,7 +235,7 @@ def _json_entries_by_line(file: _HistoryFile) -> Iterator[NumberedEntry]:
             hint = TRUNCATION_HINT if number == len(file.lines) else ""
             file.add_error(number, f"invalid row: {error}.{hint}")
             continue
-        if _is_too_deep(source, entry):
+        if is_too_deep(source, entry):
             file.add_error(number, TOO_DEEP_MESSAGE)
         yield number, entry
 
@@ -251,11 +255,12 @@ def _json_entries_in_any_layout(file: _HistoryFile) -> Iterator[NumberedEntry]:
         except (ValueError, RecursionError) as error:
             is_last = "\n" not in text[position:].strip()
             hint = TRUNCATION_HINT if is_last else ""
-            file.add_error(line, f"invalid JSON: {error}.{hint}")
+            error_line = error.lineno if isinstance(error, json.JSONDecodeError) else line
+            file.add_error(error_line, f"invalid JSON: {error}.{hint}")
             return
 
         source = text[start:position]
-        if _is_too_deep(source, entry):
+        if is_too_deep(source, entry):
             file.add_error(line, TOO_DEEP_MESSAGE)
         elif "\\ud" in source.lower() and not _is_valid_unicode(entry):  # Each escaped surrogate starts with \ud.
             file.add_error(line, "a string contains invalid Unicode (a lone surrogate).")
@@ -271,12 +276,12 @@ def _skip_separator(text: str, position: int) -> int:
     return separator.end() if separator else position
 
 
-def _is_too_deep(source: str, entry: Any) -> bool:
+def is_too_deep(source: str, entry: Any) -> bool:
     """Return whether a value has more nested collections than the checks can follow."""
     if source.count("[") + source.count("{") <= MAX_DEPTH:  # Too few brackets, so there is no need to walk the value.
         return False
 
-    collections = [entry]  # Those at the current depth.
+    collections = [entry] if isinstance(entry, list | dict) else []  # Those at the current depth.
     for _depth in range(MAX_DEPTH):
         children: list[object] = []
         for collection in collections:
@@ -338,7 +343,7 @@ LOGGED_OPERATION = re.compile(rf".*\bjepsen\.util\b\s*[-:]?\s*:?[\w.-]+\s+:(?:{'
 def _log_rows(file: _HistoryFile) -> Iterator[RawRow]:
     has_logger = any(JEPSEN_LOGGER in line for line in file.lines)
     for number, line in enumerate(file.lines, 1):
-        if not line.strip() or (has_logger and not LOGGED_OPERATION.match(line)):
+        if not line.strip() or (has_logger and not LOGGED_OPERATION.match(with_ascii_twins(line))):
             continue  # Jepsen logs more than operations.
         match = LOG_ROW.fullmatch(line.strip())
         if match is None:

@@ -20,12 +20,13 @@ from chaosctl.analysis.checks.isolation.txns import MICRO_OP_LENGTH, READS
 from chaosctl.analysis.checks.linearizability.models import Model, MultiRegister, Mutex, OwnerAwareMutex
 from chaosctl.analysis.checks.values import hashable
 from chaosctl.analysis.importing.data_types import DATA_TYPES, choose_data_type
-from chaosctl.analysis.importing.formats import ImportedHistory
+from chaosctl.analysis.importing.formats import TOO_DEEP_MESSAGE, ImportedHistory, is_too_deep
 from chaosctl.analysis.importing.shapes import with_writes_as_adds, writes_add_to_set
 from chaosctl.recording.calls import Call, calls_of
 from chaosctl.recording.recording import Recording, RunInfo
 from chaosctl.recording.records import Operation
 from chaosctl.support.errors import BadInput
+from chaosctl.support.lookalikes import lookalike_advice, without_strings
 from chaosctl.support.units import END_OF_TIME
 
 MAX_LISTED_KEYS = 3
@@ -160,8 +161,11 @@ def _with_initial_values(info: RunInfo, initial_json: str, data_type: str, *, is
     """Return the recording's info with the values of --initial. Raises BadInput if they do not fit the history."""
     try:
         initial = json.loads(initial_json)
-    except ValueError as error:
-        raise BadInput(f"--initial: invalid JSON: {error}") from error
+    except (ValueError, RecursionError) as error:
+        advice = lookalike_advice(without_strings(initial_json))
+        raise BadInput(f"--initial: invalid JSON: {error}.{advice}") from error
+    if is_too_deep(initial_json, initial):
+        raise BadInput(f"--initial: {TOO_DEEP_MESSAGE}")
 
     has_many_objects = is_keyed or DATA_TYPES[data_type].is_transactional or data_type == "bank"
     is_by_key = has_many_objects and isinstance(initial, dict)

@@ -12,6 +12,7 @@ from dataclasses import replace
 
 from chaosctl.experiment.toml.positions import KeyPath, Positions, Span, path_text
 from chaosctl.support.errors import BadInput, Diagnostic
+from chaosctl.support.lookalikes import lookalike_advice, with_ascii_twins
 
 MAX_DIAGNOSTICS = 100
 """Further errors are only counted. A file with this many is probably not an experiment."""
@@ -133,10 +134,13 @@ class Diagnostics:
         path = self._without_expansion(self.as_written(path))
         override = self._override_of(path)
         if override is not None:
-            return diagnostic_without_line(f"--set {override}", message, path)
+            return diagnostic_without_line(f"--set {override}", _with_lookalikes(message, override), path)
         span = self._closest_span(path, at_key=at_key)
         if span is None:
             return diagnostic_without_line(self.file, message, path)
+        written = "".join(self.lines[span.line - 1 : span.line])[span.column - 1 :][: span.width]
+        if written.startswith(('"', "'")):
+            message = _with_lookalikes(message, written)
         return self._diagnostic_at_span(span, path_text(path), message)
 
     def _at_table_of_default(self, path: KeyPath, message: str) -> tuple[KeyPath, str]:
@@ -196,6 +200,13 @@ class Diagnostics:
 def diagnostic_without_line(source: str, message: str, path: KeyPath = ()) -> Diagnostic:
     """Return an error that has no line and column. `source` is a file or a command-line argument."""
     return Diagnostic(source, line=0, column=0, path=path_text(path), what=message)
+
+
+def _with_lookalikes(message: str, written: str) -> str:
+    """Name the characters that only look like ASCII in a rejected text, unless that is prose in another script."""
+    if message and with_ascii_twins(written).isascii():
+        return message + lookalike_advice(written)
+    return message
 
 
 def _prefixes(path: KeyPath) -> list[KeyPath]:

@@ -13,10 +13,12 @@ import tomli
 from chaosctl.experiment.table import TableModel
 from chaosctl.experiment.toml.diagnostics import diagnostic_without_line
 from chaosctl.experiment.toml.fields import fields_by_key
+from chaosctl.experiment.toml.parsing import MAX_DEPTH, depth_of
 from chaosctl.experiment.toml.positions import KeyPath, path_text
 from chaosctl.experiment.toml.type_hints import dict_value_type, list_item_type, union_members
 from chaosctl.experiment.values import TomlTable
 from chaosctl.support.errors import Diagnostic
+from chaosctl.support.lookalikes import lookalike_advice
 
 _PATH_STEP = re.compile(r'(?:^|\.)(?:(?P<bare>[A-Za-z0-9_-]+)|"(?P<quoted>[^"]+)")|\[(?P<index>[0-9]+)\]')
 """One step of a key path: `.key`, `."a key"` or `[0]`."""
@@ -47,8 +49,10 @@ def _parse_override(override: str, model: type[TableModel]) -> tuple[KeyPath, ob
     key, equals, text = override.partition("=")
     path = parse_path(key.strip())
     if not equals or path is None:
-        raise ValueError("must look like workload.clients=16 or faults[0].at=5s.")
+        raise ValueError(f"must look like workload.clients=16 or faults[0].at=5s.{lookalike_advice(key)}")
     value = _parse_value(text.strip())
+    if len(path) - 1 + depth_of({key: value}) > MAX_DEPTH:
+        raise ValueError(f"has more than {MAX_DEPTH} levels of tables or lists.")
     if not isinstance(value, str | list | dict) and set(_types_at(path, model)) - {None} == {str}:
         return path, text.strip()
     return path, value

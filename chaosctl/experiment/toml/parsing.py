@@ -18,6 +18,7 @@ from chaosctl.experiment.values import TomlTable, children
 from chaosctl.support.error_messages import cannot_read
 from chaosctl.support.errors import BadInput, Diagnostic
 from chaosctl.support.extensions import FOREIGN_FILES
+from chaosctl.support.lookalikes import ascii_twin, lookalike_advice, lookalikes_in, without_strings
 from chaosctl.support.registry import load
 
 MAX_FILE_BYTES = 1_000_000
@@ -35,17 +36,33 @@ _TABLE_AS_TUPLE = re.compile(r"\('(.*?)',?\)")
 _HEADER = re.compile(r"\s*\[\[?([^\[\]]*)\]\]?")
 """A line that opens a table: `[system]` or `[[faults]]`."""
 
+_STRING_OR_COMMENT = r""""(?:[^"\\]|\\.)*+"?|'[^']*'?|#.*"""
+
+_VALUE_START = r"[=\[,]\s*+"
+_NUMBER = r"-?[0-9.]++"
+
 _COMMON_ERRORS = (
-    ("[\u201c\u201d\u2018\u2019]", 'Replace the typographic quotes by ".'),
-    ("\r", "Save the file with Unix line endings."),
-    (r"=\s*\[?\s*([0-9.]+\s*(?:ns|us|ms|s|m|h))\b", 'Write a duration in quotes: "{0}".'),
+    (rf"{_VALUE_START}({_NUMBER}\s*(?:ns|us|ms|s|m|h))\b", 'Write a duration in quotes: "{0}".'),
+    (rf"{_VALUE_START}({_NUMBER}\s*%)", 'Write a percentage in quotes: "{0}".'),
+    (rf"{_VALUE_START}({_NUMBER}\s*(?:[KMG]i)?B)\b", 'Write a size in quotes: "{0}".'),
+    (rf"{_VALUE_START}({_NUMBER})\s*/\s*s", "Write a rate without its unit: {0}."),
+    (r"=\s*-?[0-9]+[, ][0-9]+(?![\w-]*\s*=)", "Write a number as 1000 or 0.5, without a comma or a space."),
+    (r"=\s*(\.[0-9]+)", "Write 0{0}."),
+    (
+        rf"{_VALUE_START}{_NUMBER}\s*(?![eE][-+0-9])[A-Za-z]",
+        'Write a number without a unit, or in quotes with one, such as "90s", "20%" or "8KiB".',
+    ),
+    (rf"{_VALUE_START}([a-z][\w-]*\s*(?:[<>]=?|==)[^,\]]*[^,\]\s])", 'Write a threshold in quotes: "{0}".'),
     (r"^\s*[\w.-]+\s*:", "Write key = value, not key: value."),
     (r"=\s*True\b", "Write true."),
     (r"=\s*False\b", "Write false."),
     (r"=\s*(None|null|nil)\b", "TOML has no {0}. Remove the key."),
-    (r"=\s*([A-Za-z][\w.-]*)\s*(?:#.*)?$", 'Write a string in quotes: "{0}".'),
+    (r"=\s*\[?\s*(?!(?:true|false|inf|nan)\b)([A-Za-z][\w.-]*)\s*(?:[,\]}]|$)", 'Write a string in quotes: "{0}".'),
 )
-"""Regular expressions for invalid lines, each with its advice. `{0}` is the text that the group matched."""
+"""Regular expressions for invalid lines, each with its advice. `{0}` is the text that the group matched.
+
+They see a line without its strings and its comment.
+"""
 
 
 def read_experiment_file(file: Path) -> bytes:
@@ -99,10 +116,21 @@ def parse(text: str, diagnostics: Diagnostics) -> TomlTable:
     except ValueError as error:  # TOMLDecodeError, and the error of int() for a number with thousands of digits.
         _report_syntax_error(str(error), diagnostics)
     else:
-        if _depth(data) > MAX_DEPTH:
+        if depth_of(data) > MAX_DEPTH:
             diagnostics.add((), f"has more than {MAX_DEPTH} levels of tables or lists.")
     diagnostics.raise_if_any()
     return data
+
+
+def depth_of(data: TomlTable) -> int:
+    """Return how many levels of tables and lists there are, without recursion: a hostile file has thousands."""
+    depth = 0
+    containers: list[object] = [data]
+    while containers:
+        depth += 1
+        values = [value for container in containers for _, value in children(container)]
+        containers = [value for value in values if isinstance(value, dict | list)]
+    return depth
 
 
 def _decode_utf8(content: bytes, file: str) -> str:
@@ -118,17 +146,6 @@ def _decode_utf8(content: bytes, file: str) -> str:
         raise BadInput([Diagnostic(file, line, column, path="", what=problem)]) from None
 
 
-def _depth(data: TomlTable) -> int:
-    """Return how many levels of tables and lists there are, without recursion: a hostile file has thousands."""
-    depth = 0
-    containers: list[object] = [data]
-    while containers:
-        depth += 1
-        values = [value for container in containers for _, value in children(container)]
-        containers = [value for value in values if isinstance(value, dict | list)]
-    return depth
-
-
 # From tomli's message to ours.
 
 
@@ -140,8 +157,28 @@ def _report_syntax_error(error: str, diagnostics: Diagnostics) -> None:
         return
     problem = _TABLE_AS_TUPLE.sub(_as_header, error[: match.start()])
     line, column = _error_position(match, diagnostics.lines)
+    text = diagnostics.lines[line - 1]
+    if culprits := _misplaced_lookalikes(text):  # tomli's message would mislead, as with "unclosed array".
+        span = Span(line, _column_of(culprits[0], text), width=1)
+        diagnostics.add_at(span, f"is not TOML.{lookalike_advice(culprits)}")
+        return
     advice = _advice(problem, line, column, diagnostics.lines)
     diagnostics.add_at(Span(line, column, width=1), f"is not TOML: {problem[:1].lower()}{problem[1:]}.{advice}")
+
+
+def _misplaced_lookalikes(text: str) -> str:
+    """Return the characters of a line that only look like TOML's, such as a full-width comma between two values."""
+    if outside := lookalikes_in(without_strings(text, _STRING_OR_COMMENT)):
+        return "".join(outside)
+    if text.count('"') % 2:  # A typographic quote may have been meant to end the string.
+        return "".join(character for character in lookalikes_in(text) if ascii_twin(character) == '"')
+    return ""
+
+
+def _column_of(character: str, text: str) -> int:
+    """Return the first column with this character, if possible outside the strings of the line."""
+    outside = without_strings(text, _STRING_OR_COMMENT)
+    return (outside if character in outside else text).index(character) + 1
 
 
 def _as_header(table: re.Match[str]) -> str:
@@ -158,7 +195,7 @@ def _error_position(position: re.Match[str], lines: list[str]) -> tuple[int, int
     else:  # At the end of the document.
         line = max((number for number, text in enumerate(lines, 1) if text.strip()), default=1)
         column = len(lines[line - 1]) + 1
-    if line > 1 and column == 1 and not lines[line - 1].strip():
+    if line > 1 and column == 1 and not lines[line - 1].strip(" \t"):
         return line - 1, len(lines[line - 2]) + 1
     return line, column
 
@@ -170,8 +207,11 @@ def _advice(problem: str, line: int, column: int, lines: list[str]) -> str:
         return _duplicate_key_advice(text, line, lines)
     if problem.startswith(("Cannot declare", "Cannot mutate")):
         return " Write each [table] once, and [[faults]] before each fault."
+    if "\r" in text:
+        return " Save the file with Unix line endings."
+    bare_text = re.sub(_STRING_OR_COMMENT, lambda match: "" if match[0].startswith("#") else '""', text)
     for pattern, advice in _COMMON_ERRORS:
-        if match := re.search(pattern, text):
+        if match := re.search(pattern, bare_text):
             return " " + advice.format(*match.groups())
     if problem.startswith(("Unclosed array", "Unclosed inline")) or column > len(text):
         return " A bracket or a quote is not closed."

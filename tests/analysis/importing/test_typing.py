@@ -1,0 +1,52 @@
+"""A history that somebody has typed or pasted is read as it was meant, or the error names the cause."""
+
+import unicodedata
+
+import pytest
+
+from chaosctl.analysis.importing.formats import import_history
+from chaosctl.analysis.importing.inference import HistoryOptions, prepare_history
+from chaosctl.support.errors import BadInput
+
+
+@pytest.fixture
+def prepare(tmp_path):
+    def write_and_prepare(text, **options):
+        path = tmp_path / "history.edn"
+        path.write_text(text, encoding="utf-8")
+        return prepare_history(path, import_history(path), HistoryOptions(**options))
+
+    return write_and_prepare
+
+
+@pytest.mark.parametrize(
+    ("template", "name"),
+    [
+        ("{:process 0, :type :ok, :f :write, :value 1@ :time 5}", "FULLWIDTH COMMA"),
+        ("{:process 0, :type :ok, :f :write, :value @1}", "MINUS SIGN"),
+        ("{:process 0, :type :ok, :f :write, :value@ 1}", "ZERO WIDTH SPACE"),
+        ("{:process 0, :type :ok, :f :write, @value 1}", "FULLWIDTH COLON"),
+        ("{:process 0, :type :ok, :f :write, :value @a@}", "RIGHT DOUBLE QUOTATION MARK"),
+        ("@:process 0, :type :ok, :f :write, :value 1}", "FULLWIDTH LEFT CURLY BRACKET"),
+        ('{"process": 0@ "type": "ok", "f": "write", "value": 1}', "FULLWIDTH COMMA"),
+        ('[{"process": 0,\n"type":@"ok", "f": "write", "value": 1}]', "NO-BREAK SPACE"),
+        ("INFO jepsen.util - 0 :ok :write 1\nINFO jepsen.util - 0 @ok :read 2", "FULLWIDTH COLON"),
+    ],
+)
+def test_a_lookalike_outside_a_string_is_named(prepare, template, name):
+    with pytest.raises(BadInput, match=name):
+        prepare(template.replace("@", unicodedata.lookup(name)))
+
+
+def test_a_string_keeps_its_punctuation(prepare):
+    value = "a\N{FULLWIDTH COMMA}b"
+    history = prepare(f'{{:process 0, :type :ok, :f :write, :value "{value}", :größe 1}}')
+    assert history.recording.operations[-1].value == value
+
+
+@pytest.mark.parametrize("data_type", [None, "cas-register"])
+def test_a_flat_compare_and_set_is_told_its_keyed_form(prepare, data_type):
+    row = '{{:process 0 :type :ok :f :cas :value ["a" {}]}}'
+    with pytest.raises(BadInput, match=r"\[key \[old new\]\]"):
+        prepare(row.format('"x" "y"'), data_type=data_type)
+    assert prepare(row.format('["x" "y"]'), data_type=data_type).is_keyed
