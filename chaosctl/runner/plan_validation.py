@@ -5,7 +5,13 @@ timeouts, these lengthen the grace period, and clients send at their rate for al
 limits too. Each error points to the key of the file that contributes most.
 """
 
-from chaosctl.experiment.model import MAX_DERIVED_S, MAX_OPERATIONS, MAX_TIMEOUT_FACTOR, Experiment
+from chaosctl.experiment.model import (
+    MAX_DERIVED_S,
+    MAX_OPERATIONS,
+    MAX_TIMEOUT_FACTOR,
+    Experiment,
+    max_operations_of_pattern,
+)
 from chaosctl.experiment.pattern_model import PatternExperiment
 from chaosctl.experiment.timeouts import MAX_EXPIRIES
 from chaosctl.experiment.toml.diagnostics import Diagnostics
@@ -86,10 +92,12 @@ def _check_operations(plan: Plan, diagnostics: Diagnostics) -> None:
         factor_by_path["workload", "stages", number, "rate"] = rate
     load_s = experiment.duration + plan.grace_s
     count += rate * (load_s - experiment.workload.stages_s)
-    if round(count) > MAX_OPERATIONS:
+    limit = _max_operations(plan)
+    if round(count) > limit:
         problem = (
             f"gives {count:,.0f} operations in the {load_s:,.0f} s of `duration` and `grace`, "
-            f"but the limit is {MAX_OPERATIONS:,}. Lower the rate, or shorten the run."
+            f"but the limit is {limit:,}, because the checks hold all of them in memory. "
+            "Lower the rate, or shorten the run."
         )
         diagnostics.add(_largest_written(factor_by_path, diagnostics), problem)
 
@@ -101,9 +109,14 @@ def _check_closed_loop(plan: Plan, diagnostics: Diagnostics) -> None:
     if not (clients and experiment.is_closed_loop and plan.subject.pattern):
         return
     count = clients * (experiment.duration + plan.grace_s) / plan.subject.timeouts.round_trips.to_clients.seconds
-    if round(count) > MAX_OPERATIONS:
-        problem = f"could send {count:,.0f} operations, but the limit is {MAX_OPERATIONS:,}."
+    limit = _max_operations(plan)
+    if round(count) > limit:
+        problem = f"could send {count:,.0f} operations, but the limit for the memory of checks is {limit:,}."
         diagnostics.add(("workload", "clients"), f"{problem} Lower it, set `rate`, or shorten the run.")
+
+
+def _max_operations(plan: Plan) -> int:
+    return max_operations_of_pattern(len(plan.subject.nodes)) if plan.subject.pattern else MAX_OPERATIONS
 
 
 def _check_timers(plan: Plan, diagnostics: Diagnostics) -> None:

@@ -143,11 +143,11 @@ def error_of(text: str):
         ('workload.timeout = "1h"', "workload.timeout", "6h"),
         ('workload.timeout = "0.1ns"', "workload.timeout", "1ns"),
         ('workload = { retries = 20, backoff = "1s" }', "workload.backoff", "6h"),
-        ('duration = "1000h"', "duration", "10,000,000"),
-        ('duration = "1m"\nworkload.rate = 500_000', "workload.rate", "10,000,000"),
+        ('duration = "1000h"', "duration", "500,000"),
+        ('duration = "1m"\nworkload.rate = 500_000', "workload.rate", "500,000"),
         ('system.options.heartbeat_interval = "1ns"', "system.options.heartbeat_interval", "1,000,000"),
         ('faults = [{ kind = "loss", every = "2us", duration = "1us" }]', "faults[0].every", "10000"),
-        ("workload.clients = 10_000", "workload.clients", "10,000,000"),
+        ("workload.clients = 10_000", "workload.clients", "500,000"),
     ],
 )
 def test_error_gives_the_limit_at_the_key_that_exceeds_it(lines, path, limit):
@@ -158,7 +158,7 @@ def test_error_gives_the_limit_at_the_key_that_exceeds_it(lines, path, limit):
 
 
 @pytest.mark.parametrize(
-    "lines", ['duration = "24h"', 'system.options.retry_interval = "1000h"', 'network.latency = "10s"']
+    "lines", ['duration = "1h"', 'system.options.retry_interval = "1000h"', 'network.latency = "10s"']
 )
 def test_long_run_or_slow_network_within_the_limits_is_valid(lines):
     assert load(file_of("saga", lines), catalogue())
@@ -167,7 +167,7 @@ def test_long_run_or_slow_network_within_the_limits_is_valid(lines):
 @pytest.mark.parametrize(("latency", "is_rejected"), [("0s", True), ("1ns", True), ("100us", False)])
 def test_closed_loop_without_latency_is_not_simulated(latency, is_rejected):
     plan = plan_of(file_of("single", f'workload.clients = 1\nnetwork.latency = "{latency}"'))
-    assert ("10,000,000" in plan.subject.why_not_simulated(Path("loop.toml"))) == is_rejected
+    assert ("500,000" in plan.subject.why_not_simulated(Path("loop.toml"))) == is_rejected
 
 
 CRASH = 'kind = "crash", target = "n1", at = "1s"'
