@@ -31,6 +31,13 @@ operations.order = { post = "/orders/{id}" }
 [system.services.db]
 kind = "postgresql"
 """
+TRIAL = """
+[[trials]]
+kind = "race"
+request = "order"
+when = { from = "api", to = "db", message = "INSERT orders" }
+against = "order"
+"""
 
 
 def regions(count):
@@ -48,7 +55,7 @@ FILES_BY_COUNTED = {
     ),
     "Faults": lambda n: RAFT + '[[faults]]\nkind = "loss"\n' * n,
     "Repetitions of one fault": lambda n: f'{RAFT}duration = "{n}ms"\n[[faults]]\nkind = "loss"\nevery = "1ms"',
-    "Trials in a file": lambda n: APPLICATION + '[[trials]]\nkind = "race"\n' * n,
+    "Trials in a file": lambda n: APPLICATION + TRIAL * n,
     "Operations that a file asks for, in `duration` and `grace`": lambda n: (
         f'{RAFT}duration = "{n}ms"\ngrace = "0s"\nworkload.rate = 1000'
     ),

@@ -104,7 +104,7 @@ def test_repeated_ctrl_c_does_not_disturb_the_cleanup(program):
 
 @pytest.mark.conformance
 def test_a_simulation_can_be_interrupted(program):
-    process = program.start("run", "--simulate", "raft-election/leader-crash", "--set", "duration=100m")
+    process = program.start("run", "--simulate", "raft-election/leader-crash", "--set", "duration=40m")
     wait_until(lambda: list(program.folder.glob("results/*/*/run.json")))
     time.sleep(0.2)  # Aims at the simulation loop. An earlier signal must work too.
     process.send_signal(signal.SIGINT)

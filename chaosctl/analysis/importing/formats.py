@@ -300,20 +300,24 @@ def _is_valid_unicode(entry: object) -> bool:
 
 # A row of JSON or EDN, once it is parsed.
 
+TIME_AS_TEXT = re.compile(r"-?[0-9]{1,19}")
+"""JavaScript and Protocol Buffers write a number of 64 bits as a string."""
+
 
 def _raw_row(line: int, entry: dict[str, Any], index: int | None) -> RawRow:
     """Convert a parsed map. A separate `key` becomes part of the value: [key, value]."""
     has_key = "key" in entry
     value = [entry["key"], entry.get("value")] if has_key else entry.get("value")
+    time = entry.get("time")
     node = entry.get("node")
     client = entry.get("client")
     return RawRow(
         line,
-        process=entry.get("process"),
+        process=_as_whole(entry.get("process")),
         type=entry.get("type"),
         f=entry.get("f"),
         value=value,
-        time=entry.get("time"),
+        time=int(time) if isinstance(time, str) and TIME_AS_TEXT.fullmatch(time) else _as_whole(time),
         error=entry.get("error"),
         index=index,
         # A tool may use these three keys in its own way, so a value of another type is ignored.
@@ -322,6 +326,11 @@ def _raw_row(line: int, entry: dict[str, Any], index: int | None) -> RawRow:
         is_final=entry.get("final?", entry.get("final")) is True,
         has_key=has_key,
     )
+
+
+def _as_whole(number: object) -> object:
+    """Return 3 for 3.0, which pandas writes in a column that has gaps. Anything else is returned as it is."""
+    return int(number) if isinstance(number, float) and number.is_integer() else number
 
 
 # Jepsen's logs.

@@ -87,6 +87,9 @@ def build_history(rows: list[RawRow], add_error: AddError) -> BuiltHistory:
         notes.append(NO_INVOCATIONS_NOTE)
         rows = _with_invocations(rows)
 
+    if odd := next((row for row in rows if row.time is not None and not _is_valid_time(row.time)), None):
+        notes.append(f"The time in line {odd.line} is not whole nanoseconds, so only the order of rows counts.")
+
     builder = _Builder(rows, add_error)
     for row in rows:
         builder.add_row(row)
