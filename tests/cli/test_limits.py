@@ -76,9 +76,9 @@ FILES_BY_MEASURED = {
     "Shortest duration above 0": ("1ns", f'{RAFT}settle = "0.9ns"', "1ns"),
     "A derived time, such as the default `grace`": ("6h", f'{RAFT}workload.timeout = "46m"', "6h"),
     "These operations times the nodes of a pattern": (
-        "1,500,000",
-        f'{RAFT}system.nodes = 5\nduration = "300001ms"\ngrace = "0s"\nworkload.rate = 1000',
-        "300000",
+        "1,850,000",
+        f'{RAFT}system.nodes = 5\nduration = "370001ms"\ngrace = "0s"\nworkload.rate = 1000',
+        "370000",
     ),
     "`value_size`": ("4 MiB", f"{SERVICE}[workload]\noptions.value_size = {4 * 2**20 + 1}", "4MiB"),
 }

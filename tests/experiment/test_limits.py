@@ -158,7 +158,7 @@ def test_error_gives_the_limit_at_the_key_that_exceeds_it(lines, path, limit):
 
 
 @pytest.mark.parametrize(
-    "lines", ['duration = "1h"', 'system.options.retry_interval = "1000h"', 'network.latency = "10s"']
+    "lines", ['duration = "1h"\nsystem.nodes = 5', 'system.options.retry_interval = "1000h"', 'network.latency = "10s"']
 )
 def test_long_run_or_slow_network_within_the_limits_is_valid(lines):
     assert load(file_of("saga", lines), catalogue())
