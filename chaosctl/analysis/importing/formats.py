@@ -308,16 +308,15 @@ def _raw_row(line: int, entry: dict[str, Any], index: int | None) -> RawRow:
     """Convert a parsed map. A separate `key` becomes part of the value: [key, value]."""
     has_key = "key" in entry
     value = [entry["key"], entry.get("value")] if has_key else entry.get("value")
-    time = entry.get("time")
     node = entry.get("node")
     client = entry.get("client")
     return RawRow(
         line,
-        process=_as_whole(entry.get("process")),
+        process=entry.get("process"),
         type=entry.get("type"),
         f=entry.get("f"),
         value=value,
-        time=int(time) if isinstance(time, str) and TIME_AS_TEXT.fullmatch(time) else _as_whole(time),
+        time=_as_time(entry.get("time")),
         error=entry.get("error"),
         index=index,
         # A tool may use these three keys in its own way, so a value of another type is ignored.
@@ -328,9 +327,11 @@ def _raw_row(line: int, entry: dict[str, Any], index: int | None) -> RawRow:
     )
 
 
-def _as_whole(number: object) -> object:
-    """Return 3 for 3.0, which pandas writes in a column that has gaps. Anything else is returned as it is."""
-    return int(number) if isinstance(number, float) and number.is_integer() else number
+def _as_time(time: object) -> object:
+    """Return 3 for "3", and for 3.0, which pandas writes in a column with gaps. Anything else is returned as it is."""
+    if isinstance(time, str) and TIME_AS_TEXT.fullmatch(time):
+        return int(time)
+    return int(time) if isinstance(time, float) and time.is_integer() else time
 
 
 # Jepsen's logs.

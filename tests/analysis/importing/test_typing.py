@@ -53,8 +53,8 @@ def test_a_flat_compare_and_set_is_told_its_keyed_form(prepare, data_type):
 
 
 @pytest.mark.parametrize("time", ["1000", "1000.0", '"1000"'])
-def test_a_whole_number_may_have_a_point_and_a_time_may_be_text(prepare, time):
-    rows = f'{{"process": 3.0, "type": "invoke", "f": "read", "time": {time}}}\n'
+def test_a_time_may_have_a_point_or_be_text(prepare, time):
+    rows = f'{{"process": 3, "type": "invoke", "f": "read", "time": {time}}}\n'
     history = prepare(rows + '{"process": 3, "type": "ok", "f": "read", "value": 1, "time": 2000}')
     assert [(row.process, row.time) for row in history.recording.operations] == [(3, 1000), (3, 2000)]
 
