@@ -148,7 +148,7 @@ def _trial_table(table: Table) -> bool:
         return False
     link = {key: table[key] for key in ("from", "to") if key in table}
     when = table.get("when", link | {"message": "*"})
-    kept = {key: table[key] for key in ("name", "request", "count") if key in table}
+    kept: Table = {key: table[key] for key in ("name", "request", "count") if key in table}
     table.clear()
     table.update(kept, kind="reset", when=when)
     return True
@@ -163,7 +163,9 @@ def _has_equivalent(table: Table) -> bool:
         case {"kind": "failover", "by": "pause"}:
             is_sender = table["when"].get("from") == table["target"]
             return is_sender and not table.get("standby") and "against" not in table
-    return table["kind"] != "failover"
+        case {"kind": "failover"}:
+            return False
+    return True
 
 
 def _application_search(search: Table, _source: OldFile) -> None:
