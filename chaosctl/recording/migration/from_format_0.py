@@ -172,7 +172,8 @@ def _application_search(search: Table, _source: OldFile) -> None:
     if search.pop("resume_command", None) is None:
         return
     for entry in search["plan"]:
-        if _trial_table(entry["fault"]):
+        has_follow_up = entry["fault"]["kind"] == "failover"
+        if _trial_table(entry["fault"]) or has_follow_up:
             entry["covers"] = entry["name"]  # It may have found a bug, so the search must not pass without it.
         if fallback := entry.get("fallback"):
             _trial_table(fallback["fault"])
