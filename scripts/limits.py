@@ -25,6 +25,7 @@ from chaosctl.recording.files import log_files, node_logs
 from chaosctl.runner.cluster.router import MAX_JSON_DEPTH
 from chaosctl.runner.runtimes import lines
 from chaosctl.runner.workloads.operation_log import MAX_SENT_OPERATIONS
+from chaosctl.search.baselines import file as baseline_file
 from chaosctl.services.adapter.http.messages import MAX_RESPONSE_BYTES
 from chaosctl.services.adapter.http.session import MAX_REDIRECTS
 from chaosctl.services.experiment.model import ServiceTable
@@ -90,12 +91,13 @@ LIMITS = (
     _count("`timers`, `crashes`, `duplicates` or `slow_syncs` in `[verify]`", MAX_VERIFY_BOUND),
     _count("Levels of collections in a history, in EDN or JSON", edn.MAX_DEPTH),
     _size("Unpacked size of a history in gzip", formats.MAX_DECOMPRESSED_BYTES),
+    _count("Levels of JSON in a baseline", baseline_file.MAX_DEPTH),
     _size("A line in a file of a stored run", log_files.MAX_LINE_BYTES),
     _count("Factor by which a compressed file of a stored run expands", log_files.MAX_EXPANSION),
     _count("Moves in a game", MAX_MOVES, "the move is rejected"),
     _count("Operations that clients really send", MAX_SENT_OPERATIONS, "the run stops, with exit code 2"),
-    _size("A message of your own node", lines.MAX_LINE_BYTES, "it is malformed"),
-    _count("Levels of JSON in such a message", MAX_JSON_DEPTH, "it is malformed"),
+    _size("A message of your own node", lines.MAX_LINE_BYTES, "it is dropped and reported"),
+    _count("Levels of JSON in such a message", MAX_JSON_DEPTH, "it is dropped and reported"),
     _size("The variables of a node", MAX_VARIABLES_BYTES, "invariants are checked only until then"),
     _size("An HTTP response", MAX_RESPONSE_BYTES, "the request ends with an error"),
     _count("Redirects of one request", MAX_REDIRECTS, "they are not followed"),

@@ -86,6 +86,7 @@ FILES_BY_MEASURED = {
 OF_OTHER_FILES = {
     "Levels of collections in a history, in EDN or JSON",
     "Unpacked size of a history in gzip",
+    "Levels of JSON in a baseline",  # Tested with the old formats of baselines.
     "A line in a file of a stored run",
     "Factor by which a compressed file of a stored run expands",  # Tested with the long logs.
 }
