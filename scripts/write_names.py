@@ -198,7 +198,7 @@ def _json_fields(schema: Any, definitions: dict[str, Any], path: str, enclosing:
 
 def _python_names() -> Iterator[str]:
     """Yield what `chaosctl` exports, with the members of each class and the parameters of each function."""
-    for name in chaosctl.__all__:
+    for name in vars(chaosctl)["__all__"]:  # The stub for type checkers lacks it.
         yield name
         exported = getattr(chaosctl, name)
         members: Iterable[str] = ()
