@@ -8,6 +8,7 @@ These are two verdicts, and availability over time: the percentage of operations
 
 import codecs
 import io
+from collections.abc import Mapping
 from dataclasses import dataclass
 
 from chaosctl.support.text import can_encode
@@ -29,7 +30,7 @@ class Symbols:
     """A fault is active."""
     separator: str
     ellipsis: str
-    replacements: dict[int, str]
+    replacements: Mapping[int, int | str]
     """For `str.translate`: what stands for each sign of a text that was written in Unicode."""
 
     def spell(self, text: str) -> str:
