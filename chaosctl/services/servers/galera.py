@@ -51,6 +51,11 @@ class Galera(MariaDb):
     Options = GaleraOptions
     options: GaleraOptions
 
+    @classmethod
+    def promises(cls, workload: str, options: Any, node_count: int) -> tuple[str, ...]:  # noqa: ARG003 - a hook.
+        """Without `wsrep_sync_wait`, a node reads before it has applied the commits of the others."""
+        return ("eventual",) if node_count > 1 and not options.wsrep_sync_wait else ()
+
     def start(self) -> list[list[str]]:
         """The first node creates the data and bootstraps the cluster. The others join it."""
         folder = Path(self.node.folder, "mariadb")

@@ -74,6 +74,11 @@ class Nats(System):
     """What the latest read has found. Threads share it, and replace it as a whole."""
     _last_read_s = 0.0
 
+    @classmethod
+    def promises(cls, workload: str, options: Any, node_count: int) -> tuple[str, ...]:  # noqa: ARG003 - a hook.
+        """In a cluster, any replica may serve a read, also one that lags behind."""
+        return ("eventual",) if node_count > 1 else ()
+
     def start(self) -> list[list[str]]:
         """Return the command of a server. All servers know each other from the start."""
         node = self.node

@@ -142,6 +142,11 @@ class PostgreSql(SqlSystem):
         return {}
 
     @classmethod
+    def promises(cls, workload: str, options: object, node_count: int) -> tuple[str, ...]:  # noqa: ARG003 - a hook.
+        """A standby lags behind, and a primary that has been replaced still serves reads."""
+        return ("eventual",) if node_count > 1 else ()
+
+    @classmethod
     def isolation_level(cls, options: PostgreSqlOptions) -> str:
         """Return what the manual promises: its REPEATABLE READ is snapshot isolation (chapter 13.2.2)."""
         return "snapshot-isolation" if options.isolation == "repeatable-read" else options.isolation

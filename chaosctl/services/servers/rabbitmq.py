@@ -68,6 +68,11 @@ class RabbitMq(System):
     _is_first_start: bool
     """Set by `start`: False when the node restarts after a crash."""
 
+    @classmethod
+    def promises(cls, workload: str, options: Any, node_count: int) -> tuple[str, ...]:  # noqa: ARG003 - a hook.
+        """A message may be delivered again after a failure (RabbitMQ manual, "Reliability Guide")."""
+        return ("at-least-once",)
+
     @property
     def _has_cluster(self) -> bool:
         return self.node.is_tested or bool(self.node.peers)

@@ -65,6 +65,14 @@ class RedisSentinel(System):
     """Whether the node starts for the first time, and not after a crash. `start` sets this."""
 
     @classmethod
+    def promises(cls, workload: str, options: Any, node_count: int) -> tuple[str, ...]:  # noqa: ARG003 - a hook.
+        """A cluster is eventually consistent (Redis manual, "Sentinel", "Consistency under partitions").
+
+        Keys are still checked for linearizability, because a failover that loses a write leaves replicas that agree.
+        """
+        return ("eventual",) if node_count > 1 and workload == "g-set" else ()
+
+    @classmethod
     def why_writes_may_be_lost(cls, options: Any, node_count: int) -> dict[LossEvent, str]:  # noqa: ARG003 - always.
         why = "Redis acknowledges writes before a replica has them."
         return {"failover": why, "two-leaders": why}

@@ -13,6 +13,8 @@ from chaosctl.experiment.load import load
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.services.experiment.workloads import INTERFACES
+from chaosctl.services.servers import SYSTEMS
+from chaosctl.services.servers.system import load_system
 from chaosctl.support.errors import BadInput
 from tests.services.experiment.service_files import READ, WRITE, assert_survives_a_dump, service_file
 
@@ -129,6 +131,40 @@ def test_own_faults_get_the_checks_of_the_default_plan_with_every_promise(worklo
         of_default_plan = checks_with(promise)
         for own_faults in ("faults = []", crash, f"{crash}\nwait_for_recovery = true"):
             assert checks_with(f"{promise}\n{own_faults}") == of_default_plan, (promise, own_faults)
+
+
+def checks_of_server(kind, workload, lines="", system=""):
+    text = f'name = "server"\nworkload.kind = "{workload}"\n{lines}\n[system]\nservice.kind = "{kind}"\n{system}'
+    return set(load(text, catalogue()).expect.checks) - {"failover-completes"}
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("kind", [kind for kind in SYSTEMS if load_system(kind).workloads])
+def test_a_server_has_the_same_checks_with_any_faults_and_with_a_promise_about_its_disk(kind):
+    crash = 'faults = [{ kind = "crash", target = "n1", at = "1s", duration = "1s" }]'
+    for workload in load_system(kind).workloads:
+        of_default_plan = checks_of_server(kind, workload)
+        for lines in ("faults = []", crash, f"{crash}\nwait_for_recovery = true", 'expect.promise = "no-fsync"'):
+            assert checks_of_server(kind, workload, lines) == of_default_plan, (workload, lines)
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    ("kind", "workload", "system", "check", "is_checked"),
+    [
+        ("etcd", "key-value", "", "leader-steps-down", True),
+        ("rabbitmq", "queue", "", "at-most-once", False),
+        ("nats", "g-set", "", "set-no-stale-reads", False),
+        ("redis-sentinel", "g-set", "", "set-no-stale-reads", False),
+        ("redis-sentinel", "g-set", "nodes = 1", "set-no-stale-reads", True),
+        ("redis-sentinel", "key-value", "", "linearizable", True),
+        ("galera", "g-set", "", "set-no-stale-reads", False),
+        ("galera", "g-set", "service.options.wsrep_sync_wait = 1", "set-no-stale-reads", True),
+        ("mariadb", "g-set", "", "set-no-stale-reads", True),
+    ],
+)
+def test_a_server_is_held_to_what_it_promises(kind, workload, system, check, is_checked):
+    assert (check in checks_of_server(kind, workload, "faults = []", system)) == is_checked
 
 
 @pytest.mark.parametrize(
