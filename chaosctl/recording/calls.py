@@ -22,6 +22,18 @@ from chaosctl.recording.recording import Recording, cached_per_recording
 from chaosctl.recording.records import NOT_SENT, Operation, Outcome
 from chaosctl.support.units import END_OF_TIME, NS_PER_S
 
+READ_ONLY_TXN = "read-only txn"
+
+
+def kind_of_operation(f: str, value: Any) -> str:
+    """Return the kind of an operation. That is its name, unless it is a transaction whose micro-operations all read.
+
+    Those are a kind of their own, because their success does not show that writes work.
+    """
+    if f == "txn" and isinstance(value, list) and all(isinstance(part, list) and part[:1] == ["r"] for part in value):
+        return READ_ONLY_TXN
+    return f
+
 
 class Call(msgspec.Struct, gc=False):
     """One operation, from its invocation to its completion. All checks share it, so none may change it."""
@@ -31,6 +43,11 @@ class Call(msgspec.Struct, gc=False):
     """None if the history ends before the operation does."""
     deadline_ns: int
     """A response after this time counts against availability."""
+
+    @property
+    def kind(self) -> str:
+        """Its `kind_of_operation`. An outage may hit one kind and spare the others."""
+        return kind_of_operation(self.invoked.f, self.invoked.value)
 
     @property
     def has_result(self) -> bool:

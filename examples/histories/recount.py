@@ -23,10 +23,11 @@ for row in map(json.loads, open(f"{folder}/history.jsonl")):
     if call["time"] < 0 or call.get("probe") or call.get("final"):
         continue
     ok = row["type"] == "ok" or "refused" in row  # A valid rejection is a success.
+    only_reads = call["f"] == "txn" and all(part[0] == "r" for part in call["value"])
     due = call["time"] - call.get("waited", 0)
     requests.append(
         SimpleNamespace(
-            f=call["f"],
+            f="read-only txn" if only_reads else call["f"],
             due=due,
             sent=call["time"],
             end=row["time"],

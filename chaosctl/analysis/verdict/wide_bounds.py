@@ -10,8 +10,8 @@ from typing import NamedTuple
 
 from chaosctl.analysis.metrics.demand import Demand, demand_of
 from chaosctl.analysis.metrics.downtime import recoveries_of
-from chaosctl.analysis.metrics.outage_estimate import OutageEstimate
-from chaosctl.analysis.metrics.outages import outages_of
+from chaosctl.analysis.metrics.outage_estimate import OutageEstimate, widest_gap
+from chaosctl.analysis.metrics.outages import outages_of, write_gaps_of
 from chaosctl.analysis.metrics.streaks import pause_within
 from chaosctl.analysis.verdict.advice import EXTENSION_FACTOR
 from chaosctl.analysis.verdict.idle_machine_bounds import slice_of
@@ -64,14 +64,22 @@ def explain_wide_bounds(threshold: Threshold, measured: MeasuredValue, recording
     return WideBounds(f"There were too few {requests} to judge the limit: {lasted}.", advice)
 
 
+def widest_write_gap(threshold: Threshold, measured: MeasuredValue, recording: Recording) -> OutageEstimate | None:
+    """Return the longest time without a success of some kind of write, if it exceeds a limit on `downtime`."""
+    if threshold.metric != "downtime" or threshold.max is None:
+        return None
+    _, limit_s = threshold.allowed
+    gaps = write_gaps_of(recording).counted_for(slice_of(measured), measured.fault)
+    too_wide = [gap for gap in gaps if gap.gap_s > limit_s]
+    return widest_gap(too_wide) if too_wide else None
+
+
 def _estimates_behind(threshold: Threshold, measured: MeasuredValue, recording: Recording) -> list[OutageEstimate]:
     if threshold.metric == "recovery-after-fault":
         return recoveries_of(recording)
     if threshold.metric != "downtime":
         return []
-    if measured.fault:
-        return outages_of(recording).counted_for_fault_name(measured.fault, measured.region)
-    return outages_of(recording).counted_for_slice(slice_of(measured))
+    return outages_of(recording).counted_for(slice_of(measured), measured.fault)
 
 
 def _what_no_rate_cures(
@@ -97,7 +105,7 @@ def _first_success_sent_in(estimate: OutageEstimate, demand: Demand) -> Call | N
     """Return the request that would have ended a gap earlier, had its response not been slow."""
     start_ns, end_ns = estimate.at_most
     for call in (*demand.calls, *demand.steady_probes):
-        is_of_gap = estimate.f in ("", call.invoked.f) and start_ns < call.sent_ns < end_ns <= call.ended_ns
+        is_of_gap = estimate.f in ("", call.kind) and start_ns < call.sent_ns < end_ns <= call.ended_ns
         if is_of_gap and call.has_result:
             return call
     return None

@@ -172,7 +172,7 @@ def _was_minority_served(recording: Recording) -> bool:
     if longest is None or not Phases.of(recording).named_sides:
         return False
     since_ns, until_ns = longest.at_least
-    served = [call for call in demand_of(recording).calls if call.is_in_time and longest.f in ("", call.invoked.f)]
+    served = [call for call in demand_of(recording).calls if call.is_in_time and longest.f in ("", call.kind)]
     is_cut_off = outages_of(recording).is_cut_off
     return any(since_ns <= call.sent_ns and call.ended_ns <= until_ns for call in filter(is_cut_off, served))
 

@@ -125,6 +125,19 @@ class KafkaWorkload(Workload):
     def probe_key(self, kind: str, key: Key) -> Invocation | None:
         return Invocation("send", [key, next(self._next_message)]) if kind == "send" else None
 
+    def write_shares(self) -> dict[str, float]:
+        return {"send": SEND_SHARE, "commit_offsets": (1 - SEND_SHARE) / 5 if self.options.commits else 0}
+
+    def probe_write(self, f: str, random: Random) -> Invocation | None:
+        """Return an operation as in the load. A further message hides none, and a commit may repeat the last one."""
+        if f == "send":
+            return self._next_send(random.choice(self._open_keys))
+        if self._is_committing or not self._highest_polled:
+            return None
+        if not self._uncommitted_keys:
+            self._uncommitted_keys.add(next(reversed(self._highest_polled)))
+        return self._next_commit()
+
     def small_script(self) -> list[Invocation]:
         poll = Invocation("poll", {"0": 0})
         return self.spread(Invocation("send", ["0", 1]), poll, Invocation("send", ["0", 2]), poll)

@@ -4,6 +4,9 @@ If a load has one write in a second, writes may be down for two seconds without 
 operation is due, and none of a rare kind has been sent for a quarter of the limit, a client sends one as a probe. It
 counts for both bounds of downtime, and not for availability or latency.
 
+A limit passes only if each kind of write has succeeded often enough. So a frequent kind gets a probe too, if chance has
+kept it away for half of the limit. A closed loop has no rate, so any of its kinds may be rare.
+
 An extra write could overwrite the evidence of a lost one, so it goes to a key of its own if the workload has keys
 (`Workload.probe_write`). With `workload.regions`, the limit holds for each region, so each gets its own probes.
 """
@@ -13,6 +16,7 @@ from functools import partial
 from itertools import cycle
 from math import exp
 from random import Random
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
@@ -24,13 +28,21 @@ from chaosctl.support.units import to_ns
 PROBES_PER_LIMIT = 4
 """The upper bound exceeds an outage by an interval at each end, so any outage of half the limit can still pass."""
 
+FREQUENT_PROBES_PER_LIMIT = 2
+"""For a frequent kind of write. It leaves the other half of the limit for the probe to be sent and to succeed."""
+
 DRAWS = 200
 """The probes are the reads among so many operations of the workload. A kind with a ratio of 2 % is hardly missed."""
 
 MAX_DRAWS = 20_000
 """How many operations we draw if those have missed a kind of read that the options ask for."""
 
-ProbeSource = Callable[[], Invocation | None]
+
+class ProbeSource(NamedTuple):
+    """Makes the probes of one kind, and says how many are due within the limit if the load sends none."""
+
+    make: Callable[[], Invocation | None]
+    per_limit: int = PROBES_PER_LIMIT
 
 
 class SteadyProbes:
@@ -39,56 +51,60 @@ class SteadyProbes:
     def __init__(self, experiment: Experiment, workload: Workload, random: Random) -> None:
         limits_s = [each.max for each in experiment.expect.thresholds if each.metric == "downtime" and each.max]
         limit_s = min(limits_s, default=0)
-        self._interval_ns = to_ns(limit_s / PROBES_PER_LIMIT)
+        self._limit_ns = to_ns(limit_s)
+        self._workload = workload
         self._regions = experiment.workload.regions
         self._sources: dict[str, ProbeSource] = {}
         if limit_s:
             sent_per_limit = limit_s * (experiment.rate or 0) / max(1, len(self._regions))
             self._sources = _rare_reads(workload, random, sent_per_limit)
-            self._sources |= _rare_writes(workload, random, sent_per_limit)
+            self._sources |= _writes(workload, random, sent_per_limit)
         self._last_sent_ns: dict[tuple[str, str], int] = {}  # By region and kind.
 
     def due_with(self, invocation: Invocation, region: str, now_ns: int) -> list[Invocation]:
         """Return the probes to send together with this operation of the load, whose client is in `region`."""
         region = region if self._regions else ""
-        self._last_sent_ns[region, invocation.f] = now_ns
+        self._last_sent_ns[region, self._workload.kind_of(invocation)] = now_ns
         probes = []
-        for f, make_probe in self._sources.items():
-            if now_ns - self._last_sent_ns.get((region, f), 0) > self._interval_ns and (probe := make_probe()):
-                self._last_sent_ns[region, f] = now_ns
+        for kind, source in self._sources.items():
+            absent_ns = now_ns - self._last_sent_ns.get((region, kind), 0)
+            if absent_ns > self._limit_ns / source.per_limit and (probe := source.make()):
+                self._last_sent_ns[region, kind] = now_ns
                 probes.append(replace(probe, steady=True))
         return probes
 
 
 def _rare_reads(workload: Workload, random: Random, sent_per_limit: float) -> dict[str, ProbeSource]:
     """Return a source of probes for each rare kind of read."""
-    if not workload.read_only:
+    if not workload.read_kinds():
         return {}
     examples = workload.examples(DRAWS, random)
     shares = workload.options.shares()
     sources: dict[str, ProbeSource] = {}
-    for f in sorted(workload.read_only):
-        of_kind = [each for each in examples if each.f == f]
+    for f in sorted(workload.read_kinds()):
+        of_kind = [each for each in examples if workload.kind_of(each) == f]
         share = len(of_kind) / DRAWS
         if not of_kind and shares.get(f, 0) > 0:
             share = shares[f]
             of_kind = [each for each in workload.examples(MAX_DRAWS, random) if each.f == f]
         if of_kind and _may_stay_away(sent_per_limit * share):
             by_node = {each.node: each for each in of_kind}  # A read may name its node, and the nodes take turns.
-            sources[f] = cycle(by_node.values()).__next__
+            sources[f] = ProbeSource(cycle(by_node.values()).__next__)
     return sources
 
 
-def _rare_writes(workload: Workload, random: Random, sent_per_limit: float) -> dict[str, ProbeSource]:
-    """Return a source of probes for each rare kind of write.
+def _writes(workload: Workload, random: Random, sent_per_limit: float) -> dict[str, ProbeSource]:
+    """Return a source of probes for each kind of write that the load has.
 
     A kind that makes up half of the load is not rare at any rate: the other operations cannot fill its gaps.
     """
     sources: dict[str, ProbeSource] = {}
     for f, exact_share in workload.write_shares().items():
         share = round(exact_share, 9)  # 1 - 0.7 - 0.3 is not quite 0.
-        if 0 < share < 1 / 2 and _may_stay_away(sent_per_limit * share):
-            sources[f] = partial(workload.probe_write, f, random)
+        if share > 0:
+            is_rare = share < 1 / 2 and _may_stay_away(sent_per_limit * share)
+            per_limit = PROBES_PER_LIMIT if is_rare else FREQUENT_PROBES_PER_LIMIT
+            sources[f] = ProbeSource(partial(workload.probe_write, f, random), per_limit)
     return sources
 
 

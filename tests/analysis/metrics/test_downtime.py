@@ -51,6 +51,17 @@ def judged(run, **threshold):
     return result
 
 
+@pytest.mark.parametrize("is_closed_loop", [False, True])
+@pytest.mark.parametrize(("write_every_ms", "result"), [(2000, "unknown"), (200, "pass")])
+def test_a_limit_does_not_pass_on_reads_alone(is_closed_loop, write_every_ms, result):
+    run = RunBuilder(is_closed_loop=is_closed_loop, read_only=("read",))
+    for at_ms in range(0, 10_000, 50):
+        run.call(at_ms, 5, f="read" if at_ms % write_every_ms else "checkout")
+
+    assert judged(run, max=0.5).result == result
+    assert judged(run, max=0.5, f="read").result == "pass"
+
+
 # Outages that are planted in simulated systems.
 
 PLANTED = {

@@ -2,6 +2,8 @@
 
 import pytest
 
+from chaosctl.node.messages import ErrorCode, RpcError
+from chaosctl.patterns.transactions.txn_store import TxnStore
 from chaosctl.recording.calls import calls_of, workload_calls
 
 pytestmark = pytest.mark.thorough
@@ -95,7 +97,36 @@ def test_probes_without_keys_violate_no_check(simulate, pattern, options, kinds)
     assert run.verdict.verdict == "pass"
 
 
-@pytest.mark.parametrize("load", ["{ rate = 60, options.reads = 0.6 }", "{ rate = 10, options.reads = 0.5 }"])
-def test_writes_that_are_not_rare_get_no_probes(simulate, load):
-    run = simulate(RARE_WRITES, seed=1, overrides=[LIMIT, f"workload={load}"]).finished
+def test_writes_that_are_not_rare_get_no_probes(simulate):
+    run = simulate(RARE_WRITES, seed=1, overrides=[LIMIT, "workload={ rate = 100, options.reads = 0.6 }"]).finished
     assert [call for call in probes_of(run) if call.invoked.f != "read"] == []
+
+
+@pytest.mark.parametrize(("w", "result"), [(3, "fail"), (1, "pass")])
+def test_a_closed_loop_probes_its_rare_writes(simulate, w, result):
+    load = "workload={ clients = 3, options.reads = 0.99999 }"
+    overrides = [LIMIT, load, f"system.options.w={w}", "network.latency=10ms"]
+    assert simulate(RARE_WRITES, seed=1, overrides=overrides).finished.verdict.thresholds[0].result == result
+
+
+@pytest.mark.parametrize("reads", [0.5, 0.9999])
+@pytest.mark.parametrize(("read_only_until_s", "verdict"), [(3, "fail"), (0, "pass")])
+def test_read_only_transactions_hide_no_outage_of_writes(simulate, monkeypatch, reads, read_only_until_s, verdict):
+    execute = TxnStore.execute
+
+    async def execute_unless_read_only(store, operations):
+        if 1 <= store.now() < read_only_until_s and any(operation.f != "r" for operation in operations):
+            raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, "read-only")
+        return await execute(store, operations)
+
+    monkeypatch.setattr(TxnStore, "execute", execute_unless_read_only)
+    experiment = f"""
+        duration = "4s"
+        system.pattern = "txn-store"
+        workload = {{ rate = 100, options.reads = {reads} }}
+        expect.thresholds = ["downtime < 500ms", "downtime < 500ms for txn"]
+    """
+    run = simulate(experiment, seed=1).finished
+
+    assert [each.result for each in run.verdict.thresholds] == [verdict, verdict]
+    assert run.verdict.verdict == verdict
