@@ -141,7 +141,7 @@ def test_outages_in_quick_succession_are_counted_and_added_up():
 @pytest.mark.thorough
 def test_no_rate_proves_a_downtime_of_zero():
     run = modelled(between(0, 0))
-    assert [judged(run, max=limit).result for limit in (0, 0.01, 0.1)] == ["unknown", "unknown", "pass"]
+    assert [judged(run, max=limit).result for limit in (0, 0.01, 1)] == ["unknown", "unknown", "pass"]
 
 
 @pytest.mark.thorough

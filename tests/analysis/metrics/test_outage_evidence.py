@@ -246,10 +246,12 @@ def test_a_rare_kind_that_has_failed_may_have_been_down(failed, others):
     assert Measured("downtime", run).verdict(max=1) == "unknown"
 
 
-@pytest.mark.parametrize(("others", "verdict"), [([], "pass"), ([Fault(1900, 2200, "pause")], "unknown")])
-def test_a_rare_kind_that_was_only_delayed_is_not_suspected(others, verdict):
+@pytest.mark.parametrize(("others", "is_suspected"), [([], False), ([Fault(1900, 2200, "pause")], True)])
+def test_a_rare_kind_that_was_only_delayed_is_not_suspected(others, is_suspected):
     rare = [Request(500, 2, "cas"), Request(2000, 200, "cas"), Request(3500, 2, "cas")]
-    assert Measured("downtime", record(drawn("") + rare, [delay(1800, 2500, 100), *others])).verdict(max=1) == verdict
+    run = record(drawn("") + rare, [delay(1800, 2500, 100), *others])
+    assert (run.metric("downtime").upper_bound > 1) == is_suspected
+    assert Measured("downtime", run).verdict(max=1) == "unknown"  # No cas was sent for 1.5 s.
 
 
 @pytest.mark.parametrize("f", ["read", "cas"])
