@@ -71,9 +71,14 @@ ASCII = Symbols(
     fault="=",
     separator="-",
     ellipsis="...",
-    replacements=str.maketrans("│┃┊├┤┼─◄►●‖✗⋮╏", "|H:+++-<>*=x:#")
-    | str.maketrans("✓·━▁▂▃▄▅▆▇█▲✕╫–", "+.=1234567#^x|-")
-    | str.maketrans({"≥": ">=", "→": "->", "↛": "-/>", "…": "..."}),
+    replacements={
+        **str.maketrans("│┃┊├┤┼─◄►●‖✗⋮╏", "|H:+++-<>*=x:#"),
+        **str.maketrans("✓·━▁▂▃▄▅▆▇█▲✕╫–", "+.=1234567#^x|-"),
+        ord("≥"): ">=",
+        ord("→"): "->",
+        ord("↛"): "-/>",
+        ord("…"): "...",
+    },
 )
 
 
