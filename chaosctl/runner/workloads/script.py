@@ -60,5 +60,8 @@ class Script:
             self._send_step(step)
 
     def _send_step(self, step: ScriptStep) -> None:
-        invocation = self._workload.scripted(step.f, step.value)
-        self._clients.send_scripted(msgspec.structs.replace(invocation, node=step.node))
+        invocation = msgspec.structs.replace(self._workload.scripted(step.f, step.value), node=step.node)
+        if why_not := self._workload.admit_scripted(invocation):
+            self._clients.record_not_sent(invocation, why_not)
+        else:
+            self._clients.send_scripted(invocation)
