@@ -52,6 +52,7 @@ from chaosctl.experiment.values import ALLOWS_PERCENTAGE, DurationRange, TomlTab
 from chaosctl.faults.node_faults import Offset
 from chaosctl.patterns import load_pattern, patterns_by_group
 from chaosctl.reports.ci import document
+from chaosctl.reports.run_history import rows as history_rows
 from chaosctl.runner.catalogue import load_fault, load_workload
 from chaosctl.runner.subjects import SUBJECTS, load_scope
 from chaosctl.services.experiment.model import RequestTable
@@ -113,6 +114,8 @@ def main() -> None:
     for name, struct in (("report", document.Report), ("summary", document.RunSummary)):
         schema = json.dumps(document.schema(struct), indent=2) + "\n"
         (ROOT / "schemas" / f"{name}.schema.json").write_text(schema, encoding="utf-8")
+    schema = json.dumps(history_rows.schema(), indent=2) + "\n"
+    (ROOT / "schemas" / "history.schema.json").write_text(schema, encoding="utf-8")
 
 
 def pages() -> dict[str, str]:

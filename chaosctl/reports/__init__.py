@@ -7,6 +7,7 @@ Every result becomes one `Screen`, and every format only lays that out. Read the
 
     screen/                   the blocks of a screen, their layout, and how a run fills them
     searches/                 the screen of each search
+    run_history/              the trend over all stored runs of an experiment
     timeline/, sequence/      what happened: as lines of text, and as a diagram
     details/                  damage, causes, evidence, logs and tables
     terminal/, html/, ci/     the formats

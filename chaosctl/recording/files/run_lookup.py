@@ -10,6 +10,7 @@ previous command did, so a command with several runs or an error leaves a record
 
 import difflib
 import os
+import re
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -30,6 +31,8 @@ from chaosctl.recording.files.folder import (
 from chaosctl.recording.files.stored_run import is_unexpected
 from chaosctl.support.error_messages import cannot_read
 from chaosctl.support.errors import BadInput, resolve_all
+
+RUN_NAME = re.compile(r"(\d{4}-\d\d-\d\d)T(\d\d)(\d\d)(\d\d)Z-")
 
 # Finding the runs that a user names.
 
@@ -56,6 +59,32 @@ def default_run(results: Path) -> Path:
 def runs_of(experiment: Path) -> list[Path]:
     """Return the run folders in an experiment's folder, the oldest first."""
     return sorted(_runs_in(experiment), key=_start_order)
+
+
+def started_runs_of(experiment: Path) -> list[Path]:
+    """Like `runs_of`, but also return the folders that only have the name of a run, because their run.json is lost."""
+    named = [path for path in experiment.glob("*") if start_of(path) and path.is_dir() and not path.is_symlink()]
+    named = [path for path in named if not (path / "compare.json").exists()]  # A comparison has such a name too.
+    return sorted({*named, *_runs_in(experiment)}, key=_start_order)
+
+
+def start_of(run: Path) -> str:
+    """Return "2026-07-01T12:00:00Z" for the folder "2026-07-01T120000Z-42", or "" for a name of another form."""
+    match = RUN_NAME.match(run.name)
+    return match.expand(r"\1T\2:\3:\4Z") if match else ""
+
+
+def find_experiment_folder(name: str, results: Path) -> Path:
+    """Return RESULTS/EXPERIMENT for the name of an experiment or of one of its runs. Raises BadInput."""
+    try:
+        run = find_runs([name], results)[0]
+    except BadInput:
+        folders = experiment_folders(name, results)
+        if not folders:
+            raise
+        _reject_links_in_results(folders[0], results)
+        return folders[0]
+    return run.parent if run.name else run.resolve().parent
 
 
 def experiment_folders(name: str, results: Path) -> list[Path]:
@@ -110,10 +139,10 @@ def _follow_latest_link(path: Path, results: Path) -> Path:
     if path.is_symlink():
         safe_join(experiment, str(path.readlink()))  # Rejects a link to anything but a sibling.
     elif path.is_file():  # On a system without symlinks, `latest` is a file that contains the run's name.
-        return safe_join(experiment, path.read_text(encoding="utf-8").strip())
+        path = safe_join(experiment, path.read_text(encoding="utf-8").strip())
     elif (path / RUN_FILE).is_file():  # An upload has turned the link into a copy, which later runs cannot update.
         return runs_of(experiment)[-1]
-    return path
+    return path if path.exists() else experiment  # If its run was deleted, `latest` is the newest one that is left.
 
 
 def _reject_links_in_results(path: Path, results: Path) -> None:
@@ -148,10 +177,12 @@ def _runs_in(experiment: Path) -> list[Path]:
     return originals or folders
 
 
-def _start_order(run: Path) -> tuple[str, int]:
+def _start_order(run: Path) -> tuple[str, int, str]:
     """Sort key: the start time in the folder's name. Of runs that started in one second, the last to end is newest."""
-    ended_ns = (run / RUN_FILE).lstat().st_mtime_ns
-    return _start_time(run), ended_ns
+    ended_ns = 0
+    with suppress(OSError):
+        ended_ns = (run / RUN_FILE).lstat().st_mtime_ns
+    return _start_time(run), ended_ns, run.name
 
 
 def _start_time(run: Path) -> str:
@@ -207,13 +238,23 @@ def read_last_command(results: Path) -> CommandRuns:
         command = validate_json(file, read_json(file), CommandRuns)
         if any(leaves_folder(experiment) or leaves_folder(run) for experiment, run in command.runs):
             raise BadInput(f"{file}: invalid run file: it names a directory outside {results}.")
-        if command.newest == _newest_run_names(results):
+        if _is_current(command, results):
             return command
 
     # Without a current record, the last command made a single run.
     command = CommandRuns()
     command.add(_newest_run(results))
     return command
+
+
+def _is_current(command: CommandRuns, results: Path) -> bool:
+    """Return whether no run came after a command, and something is left of it. Its runs may have been deleted since."""
+    newest = _newest_run_names(results)
+    if newest == command.newest:
+        return True
+    last_start = max((_start_time(Path(name)) for name in command.newest), default="")
+    is_left = bool(command.errors) or any(run.is_dir() for run in command.folders(results))
+    return is_left and all(name in command.newest or _start_time(Path(name)) < last_start for name in newest)
 
 
 def _newest_run_names(results: Path) -> list[str]:

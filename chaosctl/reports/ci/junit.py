@@ -38,17 +38,26 @@ COUNTER_BY_ELEMENT = {"testcase": "tests", "failure": "failures", "error": "erro
 """The elements that a suite counts, each with its attribute."""
 
 
-def render(runs: Iterable[StoredRun], errors: Mapping[str, str]) -> str:
+def render(runs: Iterable[StoredRun], errors: Mapping[str, str], searches: Iterable[Element] = ()) -> str:
     """Return one document for these runs, and for the experiments that gave none. `errors` says why, by experiment.
 
     Untrusted text is escaped, including the control characters that XML forbids.
     """
-    return _document([_suite_of(run) for run in runs], errors)
+    return _document([*map(_suite_of, runs), *searches], errors)
 
 
 def render_sweeps(sweeps: Mapping[str, tuple[SweepDocument, Screen]], errors: Mapping[str, str]) -> str:
     """Like `render`, for sweeps by their files. Those name the suites, because two experiments may share a name."""
     return _document([_suite_of_sweep(file, *sweep) for file, sweep in sweeps.items()], errors)
+
+
+def suite_of_search(screen: Screen, sweep: SweepDocument | None) -> Element:
+    """Return the suite of a saved search or comparison. Only that of a sweep or an exploration has thresholds."""
+    if sweep:
+        return _suite_of_sweep(screen.headline.name, sweep, screen)
+    suite = Element("testsuite", name=screen.headline.name)
+    _add_verdict_case(suite, screen, screen.headline.result)
+    return suite
 
 
 def _document(results: Iterable[Element], errors: Mapping[str, str]) -> str:

@@ -89,13 +89,13 @@ def render(runs: Sequence[MeasuredRun]) -> str:
     writer.writeheader()
     for run in runs:
         about_run = {column: getattr(run, column) for column in RUN_COLUMNS}
-        about_run = _as_safe(about_run | run.varied_cells())
+        about_run = safe_cells(about_run | run.varied_cells())
         if not units:  # No run has any value, but each still gets a row.
             writer.writerow(about_run | {"is_lower_bound": False})
         for key, unit in units.items():
             measurement = run.values.get(key, Measurement(None, unit))
             place = {"metric": key.metric, "phase": key.phase, "slice": "/".join(key.slices) or "all"}
-            writer.writerow(about_run | _as_safe(place | measurement._asdict()))
+            writer.writerow(about_run | safe_cells(place | measurement._asdict()))
     return text.getvalue()
 
 
@@ -143,7 +143,7 @@ def runs_of_sweep(sweep: "Sweep", variant: str, label: Sequence[LabelPart] = ())
         yield MeasuredRun(name, variant, seed, label=label)
 
 
-def _as_safe(cells: Mapping[str, object]) -> dict[str, object]:
+def safe_cells(cells: Mapping[str, object]) -> dict[str, object]:
     """Return cells whose text can control neither a terminal nor a spreadsheet, because results are untrusted."""
     safe = dict(cells)
     for column, cell in cells.items():

@@ -5,9 +5,12 @@ from dataclasses import dataclass
 from pathlib import Path
 from urllib.parse import quote
 
+import msgspec
+
 from chaosctl.recording.files.folder import HTML_REPORT_FILE, write_text
 from chaosctl.recording.files.stored_run import read_run
 from chaosctl.reports.html.page import render, render_template
+from chaosctl.reports.html.stamps import stamp_of, stamp_of_run, stamped
 from chaosctl.reports.searches.finished_search import FinishedSearch
 
 WORST_RUN_NOTE = (
@@ -28,7 +31,14 @@ def search_page(search: FinishedSearch) -> str:
     screen, whole = search.screen(), search.screen(show_all=True)
     links = [write_run_page(run, search.folder / "search") for run in search.kept_runs()]
     title = f"{screen.headline.label}: {screen.headline.name}"
-    return render_template("search.html.j2", title=title, screen=screen, whole=whole, links=links)
+    html = render_template("search.html.j2", title=title, screen=screen, whole=whole, links=links)
+    return stamped(html, stamp_of_search(search))
+
+
+def stamp_of_search(search: FinishedSearch) -> str:
+    """Return a stamp that changes with the document of a search, and with the runs to which its page links."""
+    runs = [(run.name, stamp_of_run(run), (run / HTML_REPORT_FILE).is_file()) for run in search.kept_runs()]
+    return stamp_of(msgspec.json.encode(search.document, order="sorted"), runs)
 
 
 def write_run_page(run_folder: Path, linked_from: Path) -> RunLink:

@@ -1,93 +1,68 @@
-"""The cells of index.html, which give the downtime and the availability of each experiment.
+"""The coordinates of the charts in index.html, one for each row of `Trends`. templates/index.html.j2 draws them.
 
-A cell has the value of the newest run, and a small plot with a point for each stored run, the oldest first. A plot's
-axis starts at 0, so that noise looks small. templates/index.html.j2 draws the plots.
+A chart has a point for each run, the oldest first. Its axis includes 0, so that noise looks small.
 """
 
 import math
-from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
-from pathlib import Path
 from typing import NamedTuple
 
-from msgspec.structs import replace
+from chaosctl.reports.screen.blocks import TrendRow, Trends
+from chaosctl.reports.wording.numbers import limit_text
 
-from chaosctl.analysis.metrics import depends_on_time
-from chaosctl.recording.files.stored_run import StoredRun, read_results
-from chaosctl.reports.details.tables import overall_value, unit_of
-from chaosctl.reports.screen.of_run import has_numbers
-from chaosctl.reports.screen.values import NOT_MEASURED, measured_text
-from chaosctl.support.errors import BadInput
-from chaosctl.support.text import printable
+# In SVG units. The margins hold the labels of the axes.
+WIDTH, HEIGHT = 440, 130
+LEFT, RIGHT, TOP, BOTTOM = 62, WIDTH - 8, 10, HEIGHT - 24
 
-PLOTTED = ("downtime", "availability")
-
-MAX_RUNS = 30
-"""A plot shows at most this many runs, the newest ones."""
-
-# In SVG units.
-WIDTH, HEIGHT, MARGIN = 120, 36, 5
+MAX_RADIUS, MIN_RADIUS = 3.0, 1.0
 
 
-class TrendSample(NamedTuple):
-    """One point of a plot. `label` names its run, and `value` is None if it was not measured."""
+class Chart(NamedTuple):
+    """The scales of one chart."""
 
-    label: str
-    is_unexpected: bool
-    """Whether the verdict of its run was not the expected one."""
-    text: str = NOT_MEASURED
-    value: float | None = None
-    is_lower_bound: bool = False
-    is_disturbed: bool = False
-
-
-@dataclass(frozen=True)
-class Trend:
-    """One cell. Its last sample is that of the newest run."""
-
-    metric: str
+    trends: Trends
     unit: str
-    samples: Sequence[TrendSample]
+    low: float
+    high: float
 
-    def points(self) -> Iterator[tuple[float, float, TrendSample]]:
-        """Yield the x and y of each sample. One without a value is at half height."""
-        values = [sample.value for sample in self.samples if sample.value is not None]
-        low = min([0, *values])
-        high = max([0, *values])
-        if self.unit == "share":
-            high = max(1, high)
-        for position, sample in enumerate(self.samples):
-            across = position / (len(self.samples) - 1) if len(self.samples) > 1 else 1
-            up = 0.5 if sample.value is None else (sample.value - low) / (high - low or 1)
-            x = MARGIN + across * (WIDTH - 2 * MARGIN)
-            y = HEIGHT - MARGIN - up * (HEIGHT - 2 * MARGIN)
-            yield round(x, 1), round(y, 1), sample
+    def x(self, position: int) -> float:
+        return round(LEFT + (position + 0.5) * self.step, 1)
 
+    def y(self, value: float) -> float:
+        return round(BOTTOM - (value - self.low) / (self.high - self.low) * (BOTTOM - TOP), 1)
 
-def of_runs(newest: StoredRun, earlier: Sequence[Path]) -> list[Trend]:
-    """Return the trends of an experiment, given its newest run and the folders of the others."""
-    if not has_numbers(newest):
-        return []
-    runs = [*(_with_results_of(folder, newest) for folder in earlier[-(MAX_RUNS - 1) :]), newest]
-    names = [name for name in PLOTTED if overall_value(newest, name)]
-    return [Trend(name, unit_of(newest, name), [_sample_of(run, name) for run in runs]) for name in names]
+    @property
+    def step(self) -> float:
+        """The distance between two runs."""
+        return (RIGHT - LEFT) / len(self.trends.runs)
 
+    @property
+    def radius(self) -> float:
+        return round(max(MIN_RADIUS, min(MAX_RADIUS, self.step / 2)), 1)
 
-def _with_results_of(folder: Path, newest: StoredRun) -> StoredRun:
-    """Return a run with the verdict and the metrics of this folder. Its logs are not needed, and slow to read."""
-    try:
-        verdict, metrics = read_results(folder)
-    except BadInput:
-        verdict, metrics = None, None
-    return replace(newest, folder=folder, verdict=verdict, metrics=metrics)
+    def value_ticks(self) -> list[tuple[float, str]]:
+        """Return the y and the label of both ends and the middle."""
+        values = (self.low, (self.low + self.high) / 2, self.high)
+        return [(self.y(value), limit_text(value, self.unit)) for value in values]
+
+    def day_ticks(self) -> list[tuple[float, str, str]]:
+        """Return the x, the label and its anchor, for the oldest, the middle and the newest run."""
+        runs = self.trends.runs
+        anchors = {len(runs) // 2: "middle", 0: "start", len(runs) - 1: "end"}
+        return [(self.x(position), runs[position].day, anchor) for position, anchor in anchors.items()]
 
 
-def _sample_of(run: StoredRun, metric: str) -> TrendSample:
-    verdict, measured = run.verdict, overall_value(run, metric)
-    label = f"{printable(run.folder.name)}, {verdict.verdict if verdict else 'no verdict'}"
-    is_unexpected = verdict is None or not verdict.as_expected
-    if measured is None or measured.value is None or not math.isfinite(measured.value):
-        return TrendSample(label, is_unexpected)
-    is_disturbed = verdict is not None and bool(verdict.disturbance) and depends_on_time(metric)
-    text = measured_text(run, metric, measured)
-    return TrendSample(label, is_unexpected, text, measured.value, measured.is_lower_bound, is_disturbed)
+def chart_of(trends: Trends, row: TrendRow) -> Chart:
+    """Return scales on which all values of a row fit, with their bounds."""
+    ends = [0.0]
+    for point in filter(None, row.points):
+        ends += [point.value, point.at_least, point.at_most or 0]
+    high = max(1, *ends) if row.unit == "share" else _rounded_up(max(ends))
+    return Chart(trends, row.unit, -_rounded_up(-min(ends)), high or 2)
+
+
+def _rounded_up(value: float) -> float:
+    """Return the next number at or above a positive value whose half is round too, such as 0.4, 6 or 20."""
+    if value <= 0:
+        return 0
+    power: float = 10 ** math.floor(math.log10(value))
+    return next(digit * power for digit in (1, 2, 4, 6, 8, 10, 20) if digit * power >= value)

@@ -59,8 +59,46 @@ class ValueTable(NamedTuple):
     """A few words on what a name stands for. They take the place of the empty cells before the last one of its row."""
 
 
+class TrendRun(NamedTuple):
+    """One run of `Trends`. `result` and `label` are those of its headline."""
+
+    name: str
+    day: str
+    result: Verdict | None
+    label: str
+    is_edited: bool
+    is_new_commit: bool
+    is_disturbed: bool
+
+
+class TrendPoint(NamedTuple):
+    """The value of one run. The real value lies between the last two, and a lower bound has no `at_most`."""
+
+    text: str
+    value: float
+    at_least: float
+    at_most: float | None
+
+
+class TrendRow(NamedTuple):
+    """One quantity. It has a point for each run, which is None if that run has not measured it."""
+
+    name: str
+    unit: str
+    is_higher_better: bool
+    limits: Sequence[float]
+    points: Sequence[TrendPoint | None]
+
+
+class Trends(NamedTuple):
+    """What happened over many runs, the oldest first."""
+
+    runs: Sequence[TrendRun]
+    rows: Sequence[TrendRow]
+
+
 class StepLine(NamedTuple):
-    """One step of the evidence of a failure."""
+    """One step of the evidence of a failure, or one change in the history of an experiment."""
 
     when: str
     """Its time, or its number if it has no real time."""
@@ -90,6 +128,7 @@ class Screen:
     """At most two sentences: what happened to the data, and then to the clients."""
     gate: Sequence[GateLine] = ()
     strip: Strip | None = None
+    trends: Trends | None = None
     table: ValueTable | None = None
     steps: Sequence[StepLine] = ()
     notes: Sequence[NoteLine] = ()

@@ -21,8 +21,10 @@ from chaosctl.reports.screen.blocks import (
     Screen,
     StepLine,
     Strip,
+    Trends,
     ValueTable,
 )
+from chaosctl.reports.screen.trend_lines import trend_lines
 from chaosctl.reports.wording.formatting import glue_units, time_ticks
 from chaosctl.reports.wording.symbols import UNICODE, Symbols, symbols_for
 from chaosctl.support.text import align_left, align_right, text_width, truncate, wrap_words
@@ -61,6 +63,7 @@ def screen_lines(screen: Screen, symbols: Symbols, *, is_whole: bool = False) ->
         [headline_text(screen.headline, symbols), *_answer_lines(screen.answer, symbols, is_whole=is_whole)],
         list(_gate_lines(screen.gate, name_width, symbols, text_lines)),
         list(_strip_lines(screen.strip, name_width, symbols)) if screen.strip else [],
+        list(_trend_lines(screen.trends, name_width, symbols)) if screen.trends else [],
         list(_table_lines(screen.table, name_width, symbols)) if screen.table else [],
         list(_step_lines(screen.steps, symbols, text_lines)),
         list(_last_lines(screen, symbols, is_whole=is_whole)),
@@ -157,6 +160,12 @@ def _strip_lines(strip: Strip, name_width: int, symbols: Symbols) -> Iterator[Te
                 line.append(symbols.fault if kind == "fault" else "x", "red")
         line.rstrip()
         yield line
+
+
+def _trend_lines(trends: Trends, name_width: int, symbols: Symbols) -> Iterator[Text]:
+    for line in trend_lines(trends, name_width, COLUMNS - len(INDENT), symbols, STYLES):
+        line.rstrip()
+        yield Text.assemble(INDENT, line)
 
 
 def _axis(end_ns: int) -> str:

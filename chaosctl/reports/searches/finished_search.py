@@ -3,7 +3,7 @@
 from pathlib import Path
 from typing import NamedTuple, cast
 
-from chaosctl.recording.files.folder import read_json, safe_join, validate_json
+from chaosctl.recording.files.folder import read_json, validate_json
 from chaosctl.recording.files.run_lookup import runs_of
 from chaosctl.recording.files.search_documents import SweepDocument, VerifyDocument
 from chaosctl.recording.files.stored_run import StoredRun
@@ -58,17 +58,6 @@ class FinishedSearch(NamedTuple):
     def _sweep(self) -> SweepDocument:
         assert self._verification is None, "only `sweep` and `explore` write this document"
         return cast("SweepDocument", self.document)
-
-
-def newest_search(folder: Path) -> FinishedSearch | None:
-    """Return the last search in RESULTS/EXPERIMENT, or None if there is none or a run came after it."""
-    files = [file for name in ("sweep", "explore", "verify") for file in folder.glob(f"{name}/{name}.json")]
-    newest_first = sorted(files, key=lambda file: -file.lstat().st_mtime_ns)
-    for file in newest_first:
-        search = FinishedSearch.read(safe_join(folder, file.stem, file.name))
-        if search.document.get("newest_run") == newest_run_name(folder):  # A download loses the times of files.
-            return search
-    return None
 
 
 def newest_run_name(folder: Path) -> str:

@@ -55,7 +55,8 @@ def test_newest_verdicts_come_with_the_unexpected_first_and_each_has_its_page():
     z, a = index()
     assert words(z).startswith("✗ FAIL z")
     assert words(a).startswith("✓ PASS a")
-    assert re.findall(r'class="sample( worse)?"', z)[:2] == ["", " worse"]
+    page = (RESULTS / "index.html").read_text(encoding="utf-8")
+    assert re.findall(r'class="sample( worse)?"', page)[:2] == ["", " worse"]
     assert "<title>FAIL: z" in linked_page(z), "the last command did not run it"
     assert "<title>PASS: a" in linked_page(a)
 
@@ -70,6 +71,37 @@ def test_searches_are_listed_although_they_wrote_no_page_and_no_run():
 
     assert len({linked_page(entry) for entry in index()}) == len(index()) == 3
     assert all(words(entry).startswith("✓") for entry in index())
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("seeds", ["1", "2"], ids=["same options", "other options"])
+@pytest.mark.parametrize("order", [("", TOO_SLOW), (TOO_SLOW, "")], ids=["pass first", "failure first"])
+def test_a_row_opens_the_page_of_its_own_sweep_whatever_the_times_of_files(order, seeds):
+    chaosctl("sweep", experiment("a", order[0]), "--seeds", "1", "--workers", "1", "--html")
+    page = RESULTS / "a/sweep/sweep.html"
+    outdated = page.read_bytes()
+    chaosctl("sweep", experiment("a", order[1]), "--seeds", seeds, "--workers", "1")
+    assert not page.exists()
+
+    page.write_bytes(outdated)  # As a download of two artifacts into one folder would leave it.
+    write_index(RESULTS)
+    assert len(index()) == int(seeds), "a seed that a sweep has kept is no result of its own"
+    for entry in index():
+        assert f"<title>{words(entry).split()[1]}: a" in linked_page(entry)
+
+
+def test_a_new_verdict_takes_the_page_of_the_old_one_away():
+    chaosctl("run", "--simulate", "--html", experiment("a"))
+    page = RESULTS / "a/latest/report.html"
+    outdated = page.read_bytes()
+    chaosctl("check", "--write", "a", "--set", 'expect.thresholds=["latency-p99 < 0.001ms"]')
+    assert not page.exists()
+
+    page.write_bytes(outdated)
+    write_index(RESULTS, only=[])
+    assert "href=" not in index()[0]
+    write_index(RESULTS)
+    assert "<title>FAIL: a" in linked_page(index()[0])
 
 
 def test_the_report_of_one_experiment_writes_no_page_of_another():
