@@ -12,6 +12,7 @@ from chaosctl.support.errors import BadInput
 from tests.services.experiment.service_files import assert_survives_a_dump, service_file
 
 COMPACT = 'actions.compact = { post = "/compact" }'
+AT_LEADER = 'actions.compact = { post = "/compact", leader_only = true }'
 UPGRADE = 'actions.upgrade = { start = ["./kvd2", "{listen:8080}", "--join {peer:8080}"] }'
 LEADER = 'leader = { get = "/leader" }'
 ETCD = '[system.service]\nkind = "etcd"\n'
@@ -46,21 +47,28 @@ def action_steps(file):
 @pytest.mark.parametrize(
     ("file", "steps"),
     [
-        (service(COMPACT), ["compact n1", "compact n1, crash n3"]),
-        (service(COMPACT, "system.nodes = 1"), ["compact n1", "compact n1, crash n1"]),
-        (service(f"{COMPACT}\n{LEADER}"), ["compact leader", "compact n1, crash n3"]),
-        (service(f"{COMPACT}\n{LEADER}", operations=""), ["compact leader", "compact n1, crash n3"]),
+        (service(COMPACT), ["compact n1", "compact n1, crash n3", "compact n3"]),
+        (service(COMPACT, "system.nodes = 1"), ["compact n1", "compact n1, crash n1", "compact n1"]),
+        (service(f"{COMPACT}\n{LEADER}"), ["compact leader", "compact n1, crash n3", "compact n3"]),
+        (service(f"{COMPACT}\n{LEADER}", operations=""), ["compact leader", "compact n1, crash n3", "compact n3"]),
+        (service(f"{AT_LEADER}\n{LEADER}"), ["compact leader", "compact leader, crash n3", "compact leader"]),
         (
             service(f"{UPGRADE}\n{COMPACT}"),
-            ["compact n1", "compact n1, crash n3", "upgrade n1", "upgrade n3, crash n1"],
+            ["compact n1", "compact n1, crash n3", "compact n3", "upgrade n1", "upgrade n3, crash n1"],
         ),
-        (service(f"{UPGRADE}\n{COMPACT}", 'expect.promise = "no-durability"'), ["compact n1"]),
-        (ETCD + "actions.defragment.exclude = true", ["compact leader", "compact n1, crash n3"]),
-        (APPLICATION, ["flush api-1", "flush api-1, crash api-2"]),
+        (service(f"{UPGRADE}\n{COMPACT}", 'expect.promise = "no-durability"'), ["compact n1", "compact n3"]),
+        (ETCD + "actions.defragment.exclude = true", ["compact leader", "compact n1, crash n3", "compact n3"]),
+        (APPLICATION, ["flush api-1", "flush api-1, crash api-2", "flush api-2"]),
     ],
 )
-def test_the_default_plan_does_each_safe_action_under_load_and_before_a_crash(file, steps):
+def test_the_default_plan_does_each_safe_action_under_load_before_a_crash_and_at_the_last_node(file, steps):
     assert action_steps(file) == steps
+
+
+@pytest.mark.parametrize("nodes", [1, 2])
+def test_no_restart_follows_the_last_run_of_an_action(nodes):
+    *_, restart, action = load(service(COMPACT, f"system.nodes = {nodes}"), catalogue()).faults
+    assert (restart.kind, action.kind, action.target) == ("crash", "operator", f"n{nodes}")
 
 
 def test_the_plan_says_why_it_leaves_an_action_out():
