@@ -6,12 +6,12 @@ network and workload. Under other conditions the numbers say nothing about the s
 
 import tomllib
 from collections.abc import Iterator
-from itertools import zip_longest
 from typing import Any
 
 from chaosctl.experiment.model import Experiment
+from chaosctl.experiment.toml.differences import changed_values
 from chaosctl.experiment.toml.dump import as_written, dump
-from chaosctl.experiment.toml.positions import KeyPath, path_text
+from chaosctl.experiment.toml.positions import path_text
 from chaosctl.experiment.values import TomlTable, duration_text, toml_text
 from chaosctl.recording.files.search_documents import BaselineEdit
 from chaosctl.runner.plan import Plan
@@ -38,8 +38,8 @@ OTHER_DEFAULT_PLAN = (
 
 def edits_between(before: Plan, now: Plan) -> Iterator[BaselineEdit]:
     """Yield each key whose value has changed since the baseline, and say whether the runs can still be compared."""
-    edited = {path for path, _, _ in _changed_values(as_written(before.experiment), as_written(now.experiment))}
-    for path, old, new in _changed_values(_with_defaults(before), _with_defaults(now)):
+    edited = {path for path, _, _ in changed_values(as_written(before.experiment), as_written(now.experiment))}
+    for path, old, new in changed_values(_with_defaults(before), _with_defaults(now)):
         table = path[0]
         is_name_of_fault = table == "faults" and path[2:] == ("name",)
         if table in IGNORED_KEYS or is_name_of_fault:
@@ -66,7 +66,7 @@ def edited_conditions(before: TomlTable, now: Experiment) -> tuple[str, list[Bas
     old_plan, new_plan = _default_plan_in(before), _default_plan_in(conditions)
     has_other_plan = bool(old_plan and new_plan) and old_plan != new_plan
     edits = [_edit_of_plan(old_plan, new_plan)] if has_other_plan else []
-    for path, old, new in _changed_values(before, conditions):
+    for path, old, new in changed_values(before, conditions):
         if not (has_other_plan and path[0] == "faults"):
             edits.append(_edit(path_text(path), old, new, is_comparable=False))
     if has_other_plan:
@@ -102,17 +102,3 @@ def _with_defaults(plan: Plan) -> TomlTable:
     data["system"]["nodes"] = plan.experiment.system.nodes
     data.setdefault("workload", {}).update(kind=plan.subject.workload_kind, clients=clients, rate=plan.experiment.rate)
     return data | {"grace": duration_text(round(plan.grace_s, 9))}
-
-
-def _changed_values(before: Any, now: Any, path: KeyPath = ()) -> Iterator[tuple[KeyPath, Any, Any]]:
-    """Yield the path and both values of each key that differs between two TOML values. None is a missing key."""
-    if isinstance(before, dict | None) and isinstance(now, dict | None):
-        old, new = before or {}, now or {}
-        for key in dict.fromkeys([*old, *new]):
-            yield from _changed_values(old.get(key), new.get(key), (*path, key))
-    # An empty list and a missing key differ in no entry, so the last branch compares them as a whole.
-    elif isinstance(before, list | None) and isinstance(now, list | None) and (before or now):
-        for number, (old, new) in enumerate(zip_longest(before or [], now or [])):
-            yield from _changed_values(old, new, (*path, number))
-    elif before != now:
-        yield path, before, now
