@@ -51,6 +51,7 @@ from chaosctl.node.shapes import Value as Value
 from chaosctl.recording.files.measurements import MeasuredValue as MeasuredValue
 from chaosctl.recording.recording import Recording as Recording
 from chaosctl.recording.records import Operation as Operation
+from chaosctl.recording.semantics import Semantics as Semantics
 from chaosctl.runner.workloads.workload import Invocation as Invocation
 from chaosctl.runner.workloads.workload import Outcome as Outcome
 from chaosctl.runner.workloads.workload import Workload as Workload

@@ -69,6 +69,8 @@ class Catalogue:
     """Returns what an experiment must have to show a metric."""
     metric_types: Callable[[str], tuple[str, ...]]
     """Returns the values that the `type` of a threshold may have for a metric."""
+    workload_semantics: Callable[[str], Any] = lambda _workload: None
+    """Returns the `recording.semantics.Semantics` of a workload, or None if it declares none."""
     workload_keys_behind: Callable[[Threshold], Collection[str]] = lambda _threshold: ()
     """Returns the keys of `[workload]` whose value decides how hard a threshold is to meet."""
 

@@ -43,6 +43,8 @@ class Call(msgspec.Struct, gc=False):
     """None if the history ends before the operation does."""
     deadline_ns: int
     """A response after this time counts against availability."""
+    verb: str
+    """What the operation does, such as "read", whatever its name is (`semantics.py`)."""
 
     @property
     def kind(self) -> str:
@@ -146,15 +148,20 @@ class Call(msgspec.Struct, gc=False):
         return replace(self, completed=replace(self.last, refused=False))
 
 
-def calls_of(recording: Recording, f: str | None = None) -> list[Call]:
-    """Return all calls, or those of the operation `f`, in order of invocation."""
+def calls_of(recording: Recording, *verbs: str) -> list[Call]:
+    """Return all calls, or those with one of these verbs, in order of invocation."""
     calls = _all_calls(recording)
-    return list(calls) if f is None else [call for call in calls if call.invoked.f == f]
+    return [call for call in calls if call.verb in verbs] if verbs else list(calls)
 
 
-def successful_calls(recording: Recording, f: str, *, final: bool = False) -> list[Call]:
-    """Return the successful calls of the operation `f`. With `final`, return only final reads."""
-    successes = [call for call in calls_of(recording, f) if call.outcome == "ok"]
+def calls_named(recording: Recording, f: str) -> list[Call]:
+    """Return the calls of the operation `f`. It is for a name that the recording gives, and not for a fixed one."""
+    return [call for call in _all_calls(recording) if call.invoked.f == f]
+
+
+def successful_calls(recording: Recording, *verbs: str, final: bool = False) -> list[Call]:
+    """Return the successful calls with one of these verbs. With `final`, return only final reads."""
+    successes = [call for call in calls_of(recording, *verbs) if call.outcome == "ok"]
     return [call for call in successes if call.invoked.final] if final else successes
 
 
@@ -186,8 +193,8 @@ def permanently_rejected(recording: Recording) -> dict[tuple[str, str], int]:
     for outage in events_of(recording, NotRecovered):
         for failure in outage.unserved:
             if failure.symptom == "refuses" and failure.is_required:
-                calls = (call for call in successful_calls(recording, failure.kind) if call.node == failure.node)
-                ends_ns = (call.ended_ns for call in calls if call.ended_ns <= outage.until_ns)
+                calls = (call for call in calls_named(recording, failure.kind) if call.node == failure.node)
+                ends_ns = (call.ended_ns for call in calls if call.outcome == "ok" and call.ended_ns <= outage.until_ns)
                 last_success_ns[failure.node, failure.kind] = max(ends_ns, default=0)
     return last_success_ns
 
@@ -202,7 +209,7 @@ def _all_calls(recording: Recording) -> list[Call]:
             # If this process still has an open call, the new one replaces it. The old one stays without a completion.
             open_positions[row.process] = len(calls)
             due_ns = row.time - row.waited
-            calls.append(Call(row, None, due_ns + timeout_ns))
+            calls.append(Call(row, None, due_ns + timeout_ns, recording.info.verb_of(row.f)))
         elif row.process in open_positions:
             calls[open_positions.pop(row.process)].completed = row
     return calls

@@ -17,6 +17,7 @@ from chaosctl.analysis.verdict.advice import not_applicable, too_few_operations,
 from chaosctl.analysis.verdict.result import CheckResult, untested
 from chaosctl.recording.events import was_emitted
 from chaosctl.recording.recording import Recording
+from chaosctl.recording.semantics import Semantics, is_meant_by
 from chaosctl.support.user_code import is_user_file
 
 if TYPE_CHECKING:
@@ -32,13 +33,13 @@ class Need(Protocol):
 
 
 class Sent:
-    """A client sent one of these operations. Without names, any operation counts."""
+    """A client sent one of these operations, given by their verbs or their names. Without any, each one counts."""
 
     def __init__(self, *operations: str) -> None:
         self.operations = operations
 
     def unmet_in(self, recording: Recording) -> CheckResult | None:
-        if any(not self.operations or row.f in self.operations for row in recording.operations):
+        if any(self._includes(recording.info.semantics, row.f) for row in recording.operations):
             return None
         wanted = " or ".join(self.operations) or "operations"
         return too_few_operations(recording, f"Clients sent no {wanted}.")
@@ -46,9 +47,12 @@ class Sent:
     def why_unmet(self, scope: "Scope") -> str | None:
         if scope.operations == ():
             return "there are no clients"
-        if not self.operations or scope.operations is None or set(self.operations).intersection(scope.operations):
+        if scope.operations is None or any(self._includes(scope.semantics, name) for name in scope.operations):
             return None
         return f'the workload "{scope.workload}" has no operation {_quoted(self.operations)}'
+
+    def _includes(self, semantics: Semantics | None, operation: str) -> bool:
+        return not self.operations or is_meant_by(semantics, operation, self.operations)
 
 
 class Succeeded(Sent):
@@ -58,10 +62,41 @@ class Succeeded(Sent):
         super().__init__(operation, *others)
 
     def unmet_in(self, recording: Recording) -> CheckResult | None:
-        if any(row.type == "ok" and row.f in self.operations for row in recording.operations):
+        if any(row.type == "ok" and self._includes(recording.info.semantics, row.f) for row in recording.operations):
             return None
         why = f"No {' or '.join(self.operations)} succeeded{unmatched_responses_clause(recording)}."
         return too_few_operations(recording, why)
+
+
+class OfDataType:
+    """The operations act on one of these data types: `add` may add to a set or to a sum.
+
+    With `is_keyed`, there must also be many such objects, or only one. A workload without a declaration meets this
+    need, because a file that names the check has then said what the operations mean.
+    """
+
+    def __init__(self, *data_types: str, is_keyed: bool | None = None) -> None:
+        self.data_types = data_types
+        self.is_keyed = is_keyed
+
+    def unmet_in(self, recording: Recording) -> CheckResult | None:
+        if self._allows(recording.info.semantics):
+            return None
+        return not_applicable(recording, f"This check is for {self._wanted()}.")
+
+    def why_unmet(self, scope: "Scope") -> str | None:
+        if self._allows(scope.semantics):
+            return None
+        return f'it is for {self._wanted()}, which the workload "{scope.workload}" does not have'
+
+    def _allows(self, semantics: Semantics | None) -> bool:
+        if semantics is None or semantics.data_type == "application":
+            return True
+        return semantics.data_type in self.data_types and self.is_keyed in (None, semantics.is_keyed)
+
+    def _wanted(self) -> str:
+        keys = {None: "", True: " with keys", False: " without keys"}[self.is_keyed]
+        return f"the data type {_quoted(self.data_types)}{keys}"
 
 
 class OfWorkload:

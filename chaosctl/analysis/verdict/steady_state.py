@@ -32,7 +32,7 @@ from chaosctl.analysis.verdict.overload import (
 )
 from chaosctl.analysis.verdict.result import Advice
 from chaosctl.faults.row import FaultRow
-from chaosctl.recording.calls import Call, calls_of
+from chaosctl.recording.calls import Call, calls_named, calls_of
 from chaosctl.recording.events import was_emitted
 from chaosctl.recording.recording import Recording
 from chaosctl.recording.records import ORDINARY_REJECTIONS
@@ -198,7 +198,7 @@ def _alternates(calls: list[Call], failure: Call) -> bool:
 
 def _was_served_earlier(recording: Recording, failure: Call) -> bool:
     """Return whether a node had served this kind of operation before it was sent one that failed."""
-    alike = [call for call in calls_of(recording, failure.invoked.f) if call.node == failure.node]
+    alike = [call for call in calls_named(recording, failure.invoked.f) if call.node == failure.node]
     return any(call.outcome == "ok" and call.ended_ns < failure.sent_ns for call in alike)
 
 

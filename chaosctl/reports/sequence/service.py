@@ -6,7 +6,7 @@ that failed at this node.
 
 from msgspec.structs import replace
 
-from chaosctl.recording.calls import calls_of
+from chaosctl.recording.calls import calls_named
 from chaosctl.recording.event_types.runner import NotRecovered
 from chaosctl.recording.events import events_of
 from chaosctl.recording.files.verdict_document import CheckResult, Evidence
@@ -32,7 +32,7 @@ def _last_failure(recording: Recording) -> Evidence | None:
         return None
     outage = outages[0]
     worst = max(outage.unserved, key=lambda operation: operation.is_required)
-    for call in reversed(calls_of(recording, worst.kind)):
+    for call in reversed(calls_named(recording, worst.kind)):
         is_attempt = call.node == worst.node and outage.since_ns <= call.ended_ns <= outage.until_ns
         if is_attempt and call.outcome != "ok" and call.error != NOT_SENT:
             return Evidence("", operations=(call.invoked.index,))

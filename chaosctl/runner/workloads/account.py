@@ -18,6 +18,7 @@ from random import Random
 from typing import Any, ClassVar
 
 from chaosctl.node.pattern import Amount
+from chaosctl.recording.semantics import Semantics
 from chaosctl.runner.workloads.workload import (
     BUSINESS_REJECTION,
     Body,
@@ -70,6 +71,7 @@ class Account(Workload):
     Options = AccountOptions
     options: AccountOptions
     operations = ("deposit", "withdraw", "balance", "read_ledger")
+    semantics = Semantics.with_usual_names("account", is_keyed=False)
     refusals: ClassVar[Refusals] = {"withdraw": BUSINESS_REJECTION}
     exhaustible = frozenset({"withdraw"})
     read_only = READS

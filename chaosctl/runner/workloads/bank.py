@@ -23,6 +23,7 @@ from typing import Annotated, Any, ClassVar
 import msgspec
 
 from chaosctl.node.pattern import MAX_COUNT, Amount
+from chaosctl.recording.semantics import Semantics
 from chaosctl.runner.workloads.workload import (
     BUSINESS_REJECTION,
     Body,
@@ -122,6 +123,7 @@ class Bank(AuditedWorkload):
     Options = BankOptions
     options: BankOptions
     operations = ("transfer", "audit")
+    semantics = Semantics.with_usual_names("bank", is_keyed=False)
     refusals: ClassVar[Refusals] = {"transfer": BUSINESS_REJECTION}
     settle = 1.0
 
@@ -220,6 +222,7 @@ class OrderWorkload(AuditedWorkload):
     Options = OrderOptions
     options: OrderOptions
     operations = ("buy", "audit")
+    semantics = Semantics.with_usual_names("order", is_keyed=False)
     refusals: ClassVar[Refusals] = {"buy": BUSINESS_REJECTION}
     exhaustible = frozenset({"buy"})  # Once stock or money is used up, a healthy system refuses every order.
 

@@ -25,6 +25,7 @@ from random import Random
 from typing import Any, ClassVar
 
 from chaosctl.node.pattern import Duration
+from chaosctl.recording.semantics import Semantics
 from chaosctl.runner.workloads.workload import Body, Invocation, Outcome, Workload, WorkloadOptions, require_int
 
 
@@ -61,6 +62,7 @@ class Consensus(Workload):
     Options = ConsensusOptions
     options: ConsensusOptions
     operations = ("propose", "learn")
+    semantics = Semantics.with_usual_names("consensus", is_keyed=False)
     read_only = frozenset({"learn"})
     verified_operations = 2  # A proposal is a read too, because it returns the chosen value.
 
@@ -112,6 +114,7 @@ class Leadership(Workload):
     """Clients send `who-leads`. The response names a leader that a majority has confirmed after the request."""
 
     operations = ("who-leads",)
+    semantics = Semantics.with_usual_names("leadership", is_keyed=False)
     read_only = frozenset({"who-leads"})
     verified_operations = 0  # Nodes elect without being asked.
 
@@ -123,6 +126,7 @@ class NoOperations(Workload):
     """There are no clients. A service gets this if it has only a `leader` request."""
 
     operations = ()
+    semantics = Semantics.with_usual_names("none", is_keyed=False)
 
     def next(self, client: int, random: Random) -> Invocation | None:
         return None
@@ -132,6 +136,7 @@ class Suspects(Workload):
     """Clients query a failure detector for the nodes that it suspects."""
 
     operations = ("suspects",)
+    semantics = Semantics.with_usual_names("suspects", is_keyed=False)
     read_only = frozenset({"suspects"})
 
     def outcome(self, invocation: Invocation, reply: Body) -> Outcome:
@@ -142,6 +147,7 @@ class FencedWork(Workload):
     """Clients request `work`. The response names the node and its fencing token."""
 
     operations = ("work",)
+    semantics = Semantics.with_usual_names("fenced-work", is_keyed=False)
 
     def outcome(self, invocation: Invocation, reply: Body) -> Outcome:
         result = {
@@ -162,6 +168,7 @@ class Tasks(Workload):
 
     Options = FinalReadOptions
     operations = ("task", "audit")
+    semantics = Semantics.with_usual_names("tasks", is_keyed=False)
     read_only = frozenset({"audit"})
 
     def __post_init__(self) -> None:

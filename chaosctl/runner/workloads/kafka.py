@@ -25,6 +25,7 @@ from itertools import count, islice
 from random import Random
 from typing import Any
 
+from chaosctl.recording.semantics import Semantics
 from chaosctl.runner.workloads.workload import (
     Body,
     Count,
@@ -81,6 +82,7 @@ class KafkaWorkload(Workload):
     Options = KafkaOptions
     options: KafkaOptions
     operations = ("send", "poll", "commit_offsets", "list_committed_offsets")
+    semantics = Semantics.with_usual_names("log")
     read_only = frozenset({"poll", "list_committed_offsets"})
     settle = 1.0
 

@@ -13,6 +13,7 @@ from itertools import count, cycle, islice
 from random import Random
 from typing import Any, ClassVar
 
+from chaosctl.recording.semantics import Semantics
 from chaosctl.runner.workloads.canaries import DEFAULT_LIMIT, Canaries, CanaryLimit
 from chaosctl.runner.workloads.workload import (
     CONDITION_FAILED,
@@ -69,6 +70,7 @@ class KeyValueWorkload(Workload):
     Options = KeyValueOptions
     options: KeyValueOptions
     operations = ("read", "write", "cas")
+    semantics = Semantics.with_usual_names("register")
     refusals: ClassVar[Refusals] = {"cas": CONDITION_FAILED}
     key_field = 0
     read_only = frozenset({"read"})

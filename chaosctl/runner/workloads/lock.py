@@ -17,6 +17,7 @@ from typing import Any, ClassVar
 
 from chaosctl.analysis.checks.data_types.locks import NOT_HOLDER_ERRORS
 from chaosctl.node.pattern import Duration
+from chaosctl.recording.semantics import Semantics
 from chaosctl.runner.workloads.workload import (
     CONDITION_FAILED,
     Body,
@@ -47,6 +48,7 @@ class LockWorkload(Workload):
     Options = LockOptions
     options: LockOptions
     operations = ("acquire", "release")
+    semantics = Semantics.with_usual_names("lock", is_keyed=False)
     refusals: ClassVar[Refusals] = dict.fromkeys(operations, CONDITION_FAILED)
     exclusive = frozenset(operations)
     held_back = frozenset({"release"})

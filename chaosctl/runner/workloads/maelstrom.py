@@ -14,6 +14,7 @@ from typing import Any, ClassVar, Literal
 
 import msgspec
 
+from chaosctl.recording.semantics import Semantics
 from chaosctl.runner.workloads import workload
 from chaosctl.runner.workloads.workload import (
     MAX_QUOTED_CHARS,
@@ -35,6 +36,7 @@ class EchoWorkload(Workload):
     """Clients send `echo` with a text, and the node returns the same text."""
 
     operations = ("echo",)
+    semantics = Semantics.with_usual_names("echo", is_keyed=False)
     read_only = frozenset({"echo"})
 
     def __post_init__(self) -> None:
@@ -61,6 +63,7 @@ class UniqueIdsWorkload(Workload):
     """Clients send `generate`, and the node returns an `id` that it never returned before."""
 
     operations = ("generate",)
+    semantics = Semantics.with_usual_names("unique-ids", is_keyed=False)
 
     def outcome(self, invocation: Invocation, reply: Body) -> Outcome:
         return Outcome("ok", reply["id"])
@@ -166,6 +169,8 @@ class Commutative(Workload):
 class GSet(Commutative):
     """Clients `add` each element once, and `read` the whole set."""
 
+    semantics = Semantics.with_usual_names("set", is_keyed=False)
+
 
 class Broadcast(Commutative):
     """Clients `broadcast` each message once through any node, and `read` all messages that the node knows.
@@ -176,6 +181,7 @@ class Broadcast(Commutative):
     Options = BroadcastOptions
     options: BroadcastOptions
     operations = ("read", "broadcast")
+    semantics = Semantics("set", {"read": "read", "broadcast": "add"}, is_keyed=False)
     update_operation = "broadcast"
     update_field = "message"
     read_field = "messages"
@@ -187,6 +193,7 @@ class Broadcast(Commutative):
 class GCounter(Commutative):
     """Clients `add` 1 to 4 to one counter, and `read` it."""
 
+    semantics = Semantics.with_usual_names("counter", is_keyed=False)
     update_field = "delta"
     read_type = int
     ambiguous = frozenset({"add"})  # A sum does not show which of the unanswered adds it includes.

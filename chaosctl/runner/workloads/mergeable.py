@@ -13,6 +13,7 @@ from itertools import count
 from random import Random
 from typing import Any, ClassVar
 
+from chaosctl.recording.semantics import Semantics
 from chaosctl.runner.workloads.workload import (
     CONDITION_FAILED,
     Body,
@@ -91,6 +92,7 @@ class SetWorkload(Mergeable):
     """
 
     operations = ("read", "add", "remove")
+    semantics = Semantics.with_usual_names("set")
     refusals: ClassVar[Refusals] = {"remove": CONDITION_FAILED}
 
     def __post_init__(self) -> None:
@@ -135,6 +137,7 @@ class CounterWorkload(Mergeable):
     """Clients `increment` counters up and down, and `read` them."""
 
     operations = ("read", "increment")
+    semantics = Semantics("counter", {"read": "read", "increment": "add"})
     ambiguous = frozenset({"increment"})  # A sum does not show which of the unanswered increments it includes.
 
     def next(self, client: int, random: Random) -> Invocation | None:

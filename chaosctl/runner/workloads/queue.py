@@ -12,6 +12,7 @@ from itertools import count
 from random import Random
 from typing import Any
 
+from chaosctl.recording.semantics import Semantics
 from chaosctl.runner.workloads.workload import Body, Invocation, Outcome, Share, Workload, WorkloadOptions
 
 MAX_EXTRA_DEQUEUES = 30
@@ -47,6 +48,7 @@ class QueueWorkload(Workload):
     Options = QueueOptions
     options: QueueOptions
     operations = ("enqueue", "dequeue")
+    semantics = Semantics.with_usual_names("queue", is_keyed=False)
     ambiguous = frozenset({"dequeue"})  # Without an answer, nobody knows which message a dequeue took, if any.
     held_back = frozenset({"dequeue"})  # The runner sets `is_holding` around a fault, so that the queue is filled.
 

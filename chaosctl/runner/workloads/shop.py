@@ -15,6 +15,7 @@ each of these roles returns its own list in a final read, and the checks compare
 from random import Random
 from typing import Any, ClassVar
 
+from chaosctl.recording.semantics import Semantics
 from chaosctl.runner.workloads.workload import (
     BUSINESS_REJECTION,
     Body,
@@ -66,6 +67,7 @@ class Shop(Workload):
     Options = ShopOptions
     options: ShopOptions
     operations = ("browse", "order", "track", *FINAL_READ_ROLES)
+    semantics = Semantics.with_usual_names("shop", is_keyed=False)
     refusals: ClassVar[Refusals] = {"order": BUSINESS_REJECTION}
     exhaustible = frozenset({"order"})  # Once the items are sold out, a healthy shop refuses every order.
     key_field = "item"

@@ -1,6 +1,7 @@
 """The results of every format open whole, in each kind of report, and reading them changes no byte.
 
-Each archive was made by `make_results.py` with the chaosctl of its format: 8c93cb7f2 for 0, and a8a4c1abe for 1.
+Each archive was made by `make_results.py` with the chaosctl of its format: 8c93cb7f2 for 0, a8a4c1abe for 1,
+and for each later format the commit that adds its archive.
 """
 
 import csv
@@ -106,6 +107,13 @@ def test_a_run_opens_in_each_format(name, verdict):
 def test_check_comes_to_the_stored_verdict(name, verdict):
     exit_code = ExitCode.PASSED if verdict == "pass" else ExitCode.REGRESSED
     assert verdict_in(stdout_of(f"check {name} --json", exit_code)) == verdict
+
+
+@pytest.mark.usefixtures("unchanged_results")
+def test_each_run_knows_what_its_operations_mean():
+    data_types = {name: read_run(newest(name)).recording.info.data_type for name in RUNS}
+    others = {"paxos": "consensus", "workers": "tasks", "application": "application"}
+    assert data_types == dict.fromkeys(RUNS, "register") | others
 
 
 @pytest.mark.usefixtures("unchanged_results")

@@ -32,7 +32,7 @@ from chaosctl.analysis.verdict.advice import (
 )
 from chaosctl.analysis.verdict.liveness import as_suspected, why_no_spare_capacity
 from chaosctl.analysis.verdict.result import Advice, CheckResult, Evidence, overdue, untested
-from chaosctl.recording.calls import calls_of
+from chaosctl.recording.calls import calls_named, calls_of
 from chaosctl.recording.event_types.runner import NotRecovered, ProgramsRestarted, UnavailableOperation
 from chaosctl.recording.events import events_of
 from chaosctl.recording.recording import Recording
@@ -162,7 +162,7 @@ def _always_timed_out(recording: Recording, operation: UnavailableOperation) -> 
 
     If the history has no call of this kind, we look at the calls of all kinds instead.
     """
-    calls = calls_of(recording, operation.kind) or calls_of(recording)
+    calls = calls_named(recording, operation.kind) or calls_of(recording)
     return operation.error == "net-timeout" and not any(call.has_result for call in calls)
 
 

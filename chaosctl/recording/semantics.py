@@ -1,0 +1,83 @@
+"""What the operations of a workload mean: the data type on which they act, and a verb for each of them.
+
+    semantics = Semantics("register", {"get": "read", "put": "write"})
+
+A workload declares this once, and each run records it. Checks and metrics ask for the data type and the verbs, so the
+names of a workload and of its operations are only labels for people. The verbs are Jepsen's usual names.
+"""
+
+from collections.abc import Collection
+
+import msgspec
+
+from chaosctl.experiment.suggestions import unknown_name_text
+
+VERBS: dict[str, tuple[str, ...]] = {
+    "register": ("read", "write", "cas", "delete"),
+    "set": ("read", "add", "remove"),
+    "counter": ("read", "add"),
+    "records": ("create", "read", "update", "delete", "list"),
+    "queue": ("enqueue", "dequeue"),
+    "lock": ("acquire", "release"),
+    "log": ("send", "poll", "commit_offsets", "list_committed_offsets"),
+    "list-append": ("txn",),
+    "rw-register": ("txn",),
+    "bank": ("transfer", "audit"),
+    "order": ("buy", "audit"),
+    "account": ("deposit", "withdraw", "balance", "read_ledger"),
+    "shop": ("browse", "order", "track", "books", "sales", "charges"),
+    "tasks": ("task", "audit"),
+    "consensus": ("propose", "learn"),
+    "leadership": ("who-leads",),
+    "suspects": ("suspects",),
+    "fenced-work": ("work",),
+    "unique-ids": ("generate",),
+    "echo": ("echo",),
+    "application": (),
+    "none": (),
+}
+"""The verbs of each data type. The operations of an application differ for each experiment, so it has none."""
+
+USUAL_VERBS = {"broadcast": "add", "increment": "add"}
+"""Without a declaration, the name of an operation is its verb, except for these names of Maelstrom and Jepsen."""
+
+
+class Semantics(msgspec.Struct, frozen=True):
+    """The data type on which a workload acts, and the verb of each operation. Raises ValueError for unknown words."""
+
+    data_type: str
+    """Such as "register", "set" or "counter"."""
+    verbs: dict[str, str]
+    """The verb of each operation, by the name of the operation."""
+    is_keyed: bool = True
+    """Whether there are many objects. The arguments and results of registers, sets and counters are then pairs of
+    a key and a value."""
+
+    def __post_init__(self) -> None:
+        if not isinstance(self.data_type, str) or not isinstance(self.verbs, dict) or type(self.is_keyed) is not bool:
+            raise ValueError('write a declaration such as Semantics("register", {"get": "read"}, is_keyed=True).')
+        if self.data_type not in VERBS:
+            raise ValueError(unknown_name_text("data type", self.data_type, tuple(VERBS)))
+        for operation, verb in self.verbs.items():
+            if verb not in VERBS[self.data_type]:
+                problem = unknown_name_text("verb", str(verb), VERBS[self.data_type])
+                raise ValueError(f'the operation "{operation}" of a {self.data_type} has the {problem}')
+
+    @classmethod
+    def with_usual_names(cls, data_type: str, *, is_keyed: bool = True) -> "Semantics":
+        """Return the declaration in which each operation has the name of its verb."""
+        return cls(data_type, {verb: verb for verb in VERBS[data_type]}, is_keyed)
+
+
+def verb_of(semantics: Semantics | None, operation: str) -> str:
+    """Return the verb of an operation. Unless the workload declares one, that follows from its name."""
+    if semantics is not None and operation in semantics.verbs:
+        return semantics.verbs[operation]
+    return USUAL_VERBS.get(operation, operation)
+
+
+def is_meant_by(semantics: Semantics | None, operation: str, words: Collection[str]) -> bool:
+    """Return whether one of these words is the verb of an operation, or else is its name and no verb of another."""
+    if verb_of(semantics, operation) in words:
+        return True
+    return operation in words and (semantics is None or operation not in semantics.verbs.values())
