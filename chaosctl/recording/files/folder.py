@@ -26,8 +26,8 @@ Results are untrusted, because they may come from another machine. The only link
 only to a sibling folder. Functions that read raise BadInput for a damaged folder. Those that write raise RunError.
 """
 
-import json
 import os
+import re
 import stat
 import sys
 from collections.abc import Mapping
@@ -195,13 +195,16 @@ def invalid_file_error(path: Path, message: str, *, line: int = 1, column: int =
 def read_json(path: Path) -> object:
     """Return a JSON file's content in the current format, or None if the file does not exist."""
     try:
-        content = json.loads(path.read_bytes())
+        data = path.read_bytes()
+        content = msgspec.json.decode(data)
     except FileNotFoundError:
         return None
     except OSError as error:
         raise cannot_read(path, error) from error
-    except json.JSONDecodeError as error:
-        raise invalid_file_error(path, f"not JSON: {error.msg}", line=error.lineno, column=error.colno) from error
+    except msgspec.DecodeError as error:
+        place = re.search(r"\(byte (\d+)\)", str(error))  # A truncated file has none, and is wrong at its end.
+        lines = data[: int(place[1]) if place else None].split(b"\n")
+        raise invalid_file_error(path, f"not JSON: {error}", line=len(lines), column=len(lines[-1]) + 1) from error
     except (UnicodeDecodeError, RecursionError) as error:
         raise invalid_file_error(path, f"not JSON: {error}") from error
     match content:

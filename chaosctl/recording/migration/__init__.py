@@ -15,7 +15,6 @@ The format of a run is `format` in its run.json, and the document of a search ha
 """
 
 import copy
-import json
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -150,6 +149,6 @@ def _read_unchanged(file: Path) -> Table:
     with suppress(OSError, ValueError, RecursionError):
         if file.is_file() and not file.is_symlink():
             text = file.read_text(encoding="utf-8")
-            content = tomli.loads(text) if file.suffix == ".toml" else json.loads(text)
+            content = tomli.loads(text) if file.suffix == ".toml" else msgspec.json.decode(text)
             return content if isinstance(content, dict) else {}
     return {}
