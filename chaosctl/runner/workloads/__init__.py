@@ -15,6 +15,7 @@ WORKLOADS: dict[str, str] = {
     "pn-counter": "chaosctl.runner.workloads.maelstrom:PnCounter",
     "kafka": "chaosctl.runner.workloads.kafka:KafkaWorkload",
     "key-value": "chaosctl.runner.workloads.key_value:KeyValueWorkload",
+    "records": "chaosctl.runner.workloads.records:Records",
     "queue": "chaosctl.runner.workloads.queue:QueueWorkload",
     "lock": "chaosctl.runner.workloads.lock:LockWorkload",
     "set": "chaosctl.runner.workloads.mergeable:SetWorkload",

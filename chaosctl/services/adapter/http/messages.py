@@ -94,10 +94,14 @@ class Response(msgspec.Struct, frozen=True):
     node: str = ""
     """Without a length: the node that has sent it, or "" for a host outside the experiment."""
 
+    def header(self, name: str) -> str | None:
+        """Return a header that holds a URL or an ID, with the bytes outside ASCII percent-encoded."""
+        text = self.headers.get(name.lower().encode())
+        return None if text is None else _as_ascii(text, "latin-1")
+
     @property
     def location(self) -> str | None:
-        location = self.headers.get(b"location")
-        return None if location is None else _as_ascii(location, "latin-1")  # The bytes that the server has sent.
+        return self.header("Location")
 
     @property
     def is_outage(self) -> bool:

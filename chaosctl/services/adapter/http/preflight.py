@@ -9,13 +9,14 @@ The runner sends an `Expectation` along with the operation. Only the adapter see
 a better JSON path.
 """
 
+import json
 from http import HTTPStatus
 from typing import Any, Literal, NamedTuple
 
 import msgspec
 
 from chaosctl.services.adapter.http.exchange import Exchange, RequestMismatch
-from chaosctl.services.adapter.http.json_paths import ABSENT, suggest_path
+from chaosctl.services.adapter.http.json_paths import ABSENT, leaves_of, suggest_path
 from chaosctl.services.adapter.padding import value_named_by
 from chaosctl.support.text import as_sentence
 
@@ -34,6 +35,10 @@ class Expectation(msgspec.Struct, frozen=True):
     """The values that the preflight has written so far. If there are any, the result must be or contain one of them."""
     after: str = ""
     """The name of an earlier operation whose value must be there by now, if any."""
+    has_pages: bool = False
+    """Whether so many values were written that a list which lacks some of them must have a next page."""
+    is_deleted: bool = False
+    """Whether the key was deleted, and its reads have had time to show that."""
 
     @property
     def may_be_missing(self) -> bool:
@@ -71,6 +76,15 @@ class Expectation(msgspec.Struct, frozen=True):
         place = f'at "{path}"' if path else "as the whole response"
         raise RequestMismatch(f"{exchange.summary}: expected {self} {place}.", hint=self._hint_for(value, exchange))
 
+    def check_pages(self, values: list[object], exchanges: list[Exchange]) -> None:
+        """Raise RequestMismatch unless the values of all pages fit. Any other gap in a list is left to the checks."""
+        first, *others = exchanges
+        if self.after or self.has_pages:  # Until then, a list that lags may have only older values.
+            self.check(values, first)
+        if self.has_pages and not others and (lacking := [each for each in self.written if each not in values]):
+            why = f"{first.summary} lacks {len(lacking)} of {len(self.written)} written values."
+            raise RequestMismatch(why, hint=f' It names no further page at "{first.request.next}". Correct `next`.')
+
     def _hint_for(self, value: object, exchange: Exchange) -> str:
         """Return a sentence that says how to correct the request after an unexpected value, or "" if we cannot tell."""
         hint = ""
@@ -104,9 +118,34 @@ def is_preflight(body: dict[str, Any]) -> bool:
     return "preflight" in body
 
 
+def check_soft_delete(before: Exchange, after: Exchange) -> None:
+    """Raise RequestMismatch if the read of a deleted key has a value, and a field that may mark it as deleted.
+
+    `before` is a read from before the delete. If nothing marks the value, the file is right and the checks will fail.
+    """
+    old_values = leaves_of(before.document)
+    for path, value in leaves_of(after.document).items():
+        old_value = old_values.get(path)
+        is_other_word = _is_word(old_value) and _is_word(value) and old_value != value
+        if is_other_word or (value and not old_value):
+            # A time or a number differs for each key, and the empty text matches all but null.
+            is_constant = value is True or _is_word(value)
+            matcher = json.dumps(value) if is_constant else '{ contains = "" }'
+            item = f"{{ {path if path.isidentifier() else json.dumps(path)} = {matcher} }}"
+            hint = f" If this response means that no value exists, add {item} to `missing`."
+            raise RequestMismatch(f"{after.summary} still has a value after its delete.", hint=hint)
+
+
+def _is_word(value: object) -> bool:
+    return isinstance(value, str) and value.replace("_", "").isalpha()
+
+
 def with_advice(mismatch: RequestMismatch, operation: str, expected: Expectation | None) -> str:
     """Return an error as a sentence. If it has no hint of its own, add what usually helps."""
     error = as_sentence(str(mismatch))
+    if operation == "list" and not mismatch.hint:
+        advice = "Correct its path." if mismatch.status else "Correct `extract`, or set `next` if it has pages."
+        return f"{error} {advice}" if expected and (expected.after or mismatch.status) else error
     if expected and expected.after and not mismatch.hint:
         return f"{error} Correct the path of `{operation}` or `{expected.after}`."
     if mismatch.status == HTTPStatus.NOT_FOUND and operation in ("read", "dequeue"):

@@ -1,0 +1,423 @@
+"""The `records` workload: clients create, read, update and delete records whose IDs the service chooses.
+
+    operation  value             result
+    create     [101, 101]        [101, 101, "a7"], where "a7" is the ID that the service has given
+    read       [101, null]       [101, 102], or [101, null] if the service has no such record
+    update     [101, 102]        the same
+    delete     [101, null]       the same
+    list       null              all values, only as a final read
+
+The history names a record by the value of its create. Its ID is only an address, which a service may use again after a
+delete. So clients follow three rules, on which the checks rely:
+
+1. They use a record only after its create was acknowledged.
+2. They delete it at most once, and only when none of its writes may still take effect.
+3. Then they only read it, because a later write may rightly create it again, or change the next holder of its ID.
+
+The exception to rule 2 is a service whose update rejects a deleted record. There, some updates race with the delete.
+
+All attempts of one write have the same value, from which the adapter derives their common `{id}`.
+"""
+
+from collections import Counter, deque
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass, field
+from itertools import count, cycle, islice
+from random import Random
+from typing import Any, ClassVar
+
+from msgspec.structs import replace
+
+from chaosctl.recording.semantics import Semantics
+from chaosctl.runner.workloads.workload import (
+    CONDITION_FAILED,
+    Body,
+    Invocation,
+    Key,
+    Outcome,
+    Refusals,
+    Share,
+    Workload,
+    WorkloadOptions,
+)
+
+OPERATIONS = ("create", "read", "update", "delete", "list")
+
+FIRST_VALUE = 100_001
+"""Far from IDs, versions and counts, so that a wrong `extract` cannot seem to work."""
+
+WRITE_WEIGHTS = {"delete": 1, "update": 2, "create": 2}
+"""The mix of writes, with which half of the records stay. Just before a fault, they are sent in this order."""
+
+NEWEST = 4
+"""Half of the operations go to so many of the newest records, where they conflict. The others go to any record."""
+
+MAX_PICKS = 8
+"""How many records we draw in search of one that an operation may use."""
+
+TWIN_SHARE = 0.2
+"""The share of the load's writes with `retries` that are sent twice at once."""
+
+CREATE_RACE_SHARE = 0.15
+DELETE_RACE_SHARE = 0.1
+"""The shares of races with creates, and with a delete. They are small, because the final reads cover every record."""
+
+REPEATS = 3
+"""After a fault, clients repeat the writes of so many new records and old records, and so many indeterminate writes."""
+
+LIST_PATIENCE_S = 30.0
+"""How much longer than other operations a list may take, because it may have thousands of pages."""
+
+
+class RecordsOptions(WorkloadOptions, frozen=True):
+    """What clients do. Only `reads` is yours to set, because the others follow from the operations of the service."""
+
+    reads: Share = 0.5
+    """Fraction of reads."""
+    sends: tuple[str, ...] = OPERATIONS
+    """The operations that the service has."""
+    retried: tuple[str, ...] = ()
+    """Those that have `retries`."""
+    create_retries: int = 0
+    """The `retries` of `create`."""
+    update_retries: int = 0
+    """The `retries` of `update`."""
+    update_refuses_deleted: bool = False
+    """Whether `update` has `missing`, and so promises not to bring a deleted record back."""
+    races_deletes: bool = False
+    """Whether updates race with deletes. They do with that promise, unless the service is only `eventual`."""
+    follows_pages: bool = False
+    """Whether `list` has `next`."""
+
+    def shares(self) -> dict[str, float]:
+        return {f: 0 for f in OPERATIONS if f not in self.sends}
+
+
+@dataclass
+class _Record:
+    """A record whose create was acknowledged."""
+
+    name: int
+    id: int | str
+    is_live: bool = True
+    """False while a delete is in flight, and after one that may have taken effect."""
+    last_updates: deque[int] = field(default_factory=lambda: deque(maxlen=2))
+    """The values of its latest acknowledged updates."""
+
+
+class Records(Workload):
+    """Clients create, read, update and delete the records of a service, which chooses their IDs.
+
+    A script names a record by the value of its create: `create`, `read` and `delete` take that number, and `update`
+    takes `[record, value]`.
+
+    At the end, clients read every record through every node, also the deleted ones, and list them all.
+    """
+
+    Options = RecordsOptions
+    options: RecordsOptions
+    operations = OPERATIONS
+    semantics = Semantics.with_usual_names("records")
+    read_only = frozenset({"read", "list"})
+    refusals: ClassVar[Refusals] = dict.fromkeys(WRITE_WEIGHTS, CONDITION_FAILED)
+    key_field = 0
+
+    def __post_init__(self) -> None:
+        self._values = count(FIRST_VALUE)
+        self._weights = {f: weight for f, weight in WRITE_WEIGHTS.items() if f in self.options.sends}
+        self._records: list[_Record] = []  # The oldest first.
+        self._by_name: dict[Key, _Record] = {}
+        self._unfinished: Counter[int] = Counter()  # By record: the attempts of writes that may still take effect.
+        self._unread: dict[int, None] = {}  # An ordered set: the records written since the last `read_back`.
+        self._rejected_step: Invocation | None = None
+
+        self._in_doubt: dict[int, Invocation] = {}  # By value: writes with `retries` whose last news is indeterminate.
+        self._acknowledged_before_fault: list[Invocation] = []
+        self._repeats: dict[str, deque[Invocation]] = {}  # By node: what it has yet to get again since the last fault.
+        self._repeated_values: set[int] = set()  # Those whose record is read after their next response.
+
+    # Choosing operations.
+
+    def next(self, client: int, random: Random) -> Invocation | None:
+        if self._records and random.random() < self.options.reads:
+            return self.read(self._pick_any(random).name)
+        [f] = random.choices(list(self._weights), list(self._weights.values()))
+        return self._write(f, random)
+
+    def create(self) -> Invocation:
+        value = next(self._values)
+        return self._begin(Invocation("create", [value, value]))
+
+    def read(self, name: Key) -> Invocation:
+        return Invocation("read", [name, None])
+
+    def update(self, name: int) -> Invocation:
+        return self._begin(Invocation("update", [name, next(self._values)]))
+
+    def delete(self, name: int) -> Invocation:
+        return self._begin(Invocation("delete", [name, None]))
+
+    def list_all(self) -> Invocation:
+        return Invocation("list", patience_s=LIST_PATIENCE_S)
+
+    def _begin(self, write: Invocation) -> Invocation:
+        """Note that an attempt of a write will be sent, and return it."""
+        name, _value = write.value
+        if write.f == "delete":
+            self._by_name[name].is_live = False
+        else:
+            self._unfinished[name] += 1
+        return write
+
+    def _write(self, f: str, random: Random) -> Invocation:
+        """Return a write of this kind, or a create if no record is found that it may change."""
+        if f == "update" and (record := self._pick(random, lambda each: each.is_live)):
+            return self.update(record.name)
+        if f == "delete" and (record := self._pick(random, self._may_delete)):
+            return self.delete(record.name)
+        return self.create()
+
+    def _may_delete(self, record: _Record) -> bool:
+        return record.is_live and not self._unfinished[record.name]
+
+    def _is_deleted(self, name: int) -> bool:
+        return name in self._by_name and not self._by_name[name].is_live
+
+    def _pick_any(self, random: Random) -> _Record:
+        is_from_newest = random.getrandbits(1)
+        return random.choice(self._records[-NEWEST:] if is_from_newest else self._records)
+
+    def _pick(self, random: Random, fits: Callable[[_Record], bool]) -> _Record | None:
+        if not self._records:
+            return None
+        picks = (self._pick_any(random) for _ in range(MAX_PICKS))
+        return next(filter(fits, picks), None)
+
+    def race(self, count: int, random: Random) -> list[Invocation]:
+        """Return two creates, which may get one ID, or else conflicting operations on one record."""
+        record = self._pick(random, self._may_delete)
+        if record is None or random.random() < CREATE_RACE_SHARE:
+            first = self.create()
+            is_twin = "create" in self.options.retried and random.getrandbits(1)
+            return [first, self._begin(first) if is_twin else self.create()]
+
+        read = self.read(record.name)
+        if "update" not in self.options.sends:
+            return [read]
+        updates = [self.update(record.name), self.update(record.name)]
+        if self.options.races_deletes and random.random() < DELETE_RACE_SHARE:
+            return [*updates, self.delete(record.name), read]
+        return [*updates, read, read]
+
+    def last_writes(self, count: int, random: Random) -> list[Invocation]:
+        """Return each kind of write in turn. In a random mix, a fault could find the last delete in a snapshot."""
+        kinds = list(self._weights)
+        if count < len(kinds):
+            random.shuffle(kinds)
+        return [self._write(f, random) for f in islice(cycle(kinds), count)]
+
+    def read_back(self) -> list[Invocation]:
+        """Return a read of each record that was newly written, through every node."""
+        names, self._unread = self._unread, {}
+        return [replace(self.read(name), node=node) for name in names for node in self.nodes]
+
+    def final(self) -> list[Invocation]:
+        reads = [self.read(record.name) for record in self._records]
+        if "list" in self.options.sends:
+            reads.append(self.list_all())
+        return [replace(read, node=node, final=True) for node in self.nodes for read in reads]
+
+    def kind_of(self, invocation: Invocation) -> str:
+        """Count a list as a read. The load has no lists, so nothing else would show that a standby rejects them."""
+        return "read" if invocation.f == "list" else invocation.f
+
+    def keys_of(self, invocation: Invocation) -> list[Key]:
+        return [] if invocation.f == "list" else [invocation.value[0]]
+
+    def probe_key(self, kind: str, key: Key) -> Invocation | None:
+        """Return only reads, because another write to a record would hide the loss of the last one."""
+        return self.read(key) if kind == "read" and key in self._by_name else None
+
+    def write_shares(self) -> dict[str, float]:
+        share_per_weight = (1 - self.options.reads) / sum(self._weights.values())
+        return {f: weight * share_per_weight for f, weight in self._weights.items()}
+
+    def probe_write(self, f: str, random: Random) -> Invocation | None:
+        return self._write(f, random)
+
+    # Sending a write again, if the service promises that this has no second effect.
+
+    def retry(self, invocation: Invocation) -> Invocation | None:
+        limits = {"create": self.options.create_retries, "update": self.options.update_retries}
+        if invocation.steady or invocation.retries >= limits.get(invocation.f, 0):
+            return None
+        name, value = invocation.value
+        is_failed_probe = invocation.probe and value not in self._in_doubt  # A standby rejects thousands of those.
+        if is_failed_probe or self._is_deleted(name):
+            return None
+        return self._begin(invocation)
+
+    def twin(self, invocation: Invocation, random: Random) -> Invocation | None:
+        if invocation.f not in self.options.retried or invocation.retries or random.random() >= TWIN_SHARE:
+            return None
+        return self._begin(invocation)
+
+    def saw_fault(self, *, is_start: bool) -> None:
+        """Choose the writes that each node gets again. To the service, that looks as if their responses were lost."""
+        if not self.options.retried:
+            return
+        if is_start:
+            self._acknowledged_before_fault = list(self._writes_to_repeat())
+        latest_in_doubt = islice(reversed(self._in_doubt.values()), REPEATS)
+        writes = [*self._acknowledged_before_fault, *latest_in_doubt]
+        self._repeats = {node: deque(writes) for node in self.nodes}
+
+    def _writes_to_repeat(self) -> Iterator[Invocation]:
+        """Yield acknowledged writes of every age, because a fault may lose the newest or those in a snapshot."""
+        stride = max(1, len(self._records) // (REPEATS * MAX_PICKS))
+        old_ones = self._records[::stride]
+        newest = self._records[-REPEATS * MAX_PICKS :]
+        if "create" in self.options.retried:
+            for record in _some_live(old_ones, newest):
+                yield Invocation("create", [record.name, record.name])
+        if "update" in self.options.retried:
+            # Only a value that was overwritten since can show that its update was applied again.
+            for record in _some_live(filter(_is_overwritten, old_ones), filter(_is_overwritten, newest)):
+                yield Invocation("update", [record.name, record.last_updates[0]])
+
+    def follow_up(self, invocation: Invocation, node: str) -> Invocation | None:
+        """After a repeat, return a read that shows its effect. Otherwise return the next repeat that is due."""
+        if invocation.f in self.options.retried and invocation.value[1] in self._repeated_values:
+            name, value = invocation.value
+            self._repeated_values.remove(value)
+            if read := self.probe_key("read", name):
+                return read
+        while due := self._repeats.get(node):
+            write = due.popleft()
+            name, value = write.value
+            if not self._is_deleted(name):
+                self._repeated_values.add(value)
+                return self._begin(write)
+        return None
+
+    # Scripts.
+
+    def scripted(self, f: str, value: Any) -> Invocation:
+        match f, value:
+            case "create", int() if _is_value(value):
+                return Invocation(f, [value, value])
+            case "read" | "delete", int() if _is_value(value):
+                return Invocation(f, [value, None])
+            case "update", [name, new] if _is_value(name) and _is_value(new):
+                return Invocation(f, value)
+            case "update", _:
+                raise ValueError("an update takes [record, value], two whole numbers above 0")
+            case "list", _:
+                raise ValueError("a script cannot list, because only the final reads do")
+        raise ValueError(f"a {f} takes the number of a record, which is the value of its create, and above 0")
+
+    def script_value(self, f: str, value: Any) -> Any:
+        return value if f in ("update", "list") else value[0]
+
+    def admit_scripted(self, invocation: Invocation) -> str:
+        """Hold a script to the rules of the load. Only the run shows whether its times permit that."""
+        why_not = self._why_forbidden(invocation)
+        if why_not:
+            self._rejected_step = invocation
+        elif invocation.f != "read":
+            self._begin(invocation)
+        return why_not
+
+    def _why_forbidden(self, invocation: Invocation) -> str:
+        name, _value = invocation.value
+        if invocation.f != "create" and name not in self._by_name:
+            return f"the create of {name} was not acknowledged"
+        if invocation.f == "read":
+            return ""
+        if self._is_deleted(name):
+            return f"the record of {name} may have been deleted"
+        if invocation.f == "delete" and self._unfinished[name]:
+            return f"a write to the record of {name} may still take effect"
+        return ""
+
+    # Requests and their outcomes.
+
+    def request(self, invocation: Invocation) -> Body:
+        """Return a body whose `key` is the service's ID. In a create, it is the ID to use if the service makes none."""
+        if invocation.f == "list":
+            return {"type": "list"}
+        name, value = invocation.value
+        body = {"type": invocation.f, "key": name if invocation.f == "create" else self._by_name[name].id}
+        return body if value is None else body | {"value": value}
+
+    def outcome(self, invocation: Invocation, reply: Body) -> Outcome:
+        match invocation.f:
+            case "list" if not isinstance(reply["values"], list):
+                raise ValueError("the values of a list are not a list")
+            case "list":
+                return Outcome("ok", reply["values"])
+            case "create" if type(reply["id"]) not in (int, str):
+                raise ValueError("the ID of a create is neither an integer nor a text")
+            case "create":
+                return Outcome("ok", [*invocation.value, reply["id"]])
+            case "read":
+                return Outcome("ok", [invocation.value[0], reply["value"]])
+        return Outcome("ok", invocation.value)
+
+    def outcome_of_missing_key(self, invocation: Invocation) -> Outcome:
+        return Outcome("ok", invocation.value)
+
+    def observe(self, invocation: Invocation, outcome: Outcome) -> Invocation | None:
+        if invocation.f in self.read_only:
+            return None
+        if invocation is self._rejected_step:  # It has never begun.
+            return None
+        name, _value = invocation.value
+        if invocation.f == "delete":
+            self._observe_delete(name, outcome)
+        else:
+            self._observe_write(invocation, outcome)
+        if outcome.type != "fail" and name in self._by_name:
+            self._unread[name] = None
+        return None
+
+    def _observe_delete(self, name: int, outcome: Outcome) -> None:
+        is_missing = outcome.error is not None and outcome.error[0] == "key-does-not-exist"
+        if outcome.type == "fail" and not is_missing:
+            self._by_name[name].is_live = True
+
+    def _observe_write(self, write: Invocation, outcome: Outcome) -> None:
+        name, value = write.value
+        if outcome.type == "info":  # This attempt stays unfinished, whatever happens to the others.
+            if write.f in self.options.retried:
+                self._in_doubt[value] = Invocation(write.f, write.value)
+            return
+        self._unfinished[name] -= 1
+        if not self._unfinished[name]:
+            del self._unfinished[name]
+        if outcome.type == "fail":
+            return
+
+        self._in_doubt.pop(value, None)
+        if name not in self._by_name:  # The first ID stays its address, even if a repeat gets another.
+            self._by_name[name] = _Record(name, id=outcome.value[2])
+            self._records.append(self._by_name[name])
+        updates = self._by_name[name].last_updates
+        if write.f == "update" and value not in updates:
+            updates.append(value)
+
+
+def _some_live(old_ones: Iterable[_Record], newest: Iterable[_Record]) -> Iterable[_Record]:
+    """Return the last few live records of `newest`, and an even sample of those of `old_ones`."""
+    old = [record for record in old_ones if record.is_live]
+    new = [record for record in newest if record.is_live]
+    chosen = [*new[-REPEATS:], *old[:: len(old) // REPEATS + 1]]
+    return {record.name: record for record in chosen}.values()
+
+
+def _is_overwritten(record: _Record) -> bool:
+    return len(record.last_updates) > 1
+
+
+def _is_value(value: object) -> bool:
+    return type(value) is int and value > 0

@@ -1,0 +1,40 @@
+"""What follows for the workload `records` from the operations of a service: its options, and its checks."""
+
+from collections.abc import Collection, Mapping
+from typing import Any
+
+from chaosctl.experiment.guarantees import promised_checks
+from chaosctl.services.experiment.model import OperationTable
+
+RECORDS = "records"
+
+REPEATABLE = ("create", "update")
+"""The operations that may have `retries`. A repeated delete could hit the next holder of its ID."""
+
+
+def derived_options(operations: Mapping[str, OperationTable], promises: Collection[str]) -> dict[str, Any]:
+    """Return the options of the workload that a file cannot set. `RecordsOptions` explains them."""
+    retries = {name: operations[name].retries if name in operations else 0 for name in REPEATABLE}
+    refuses_deleted = "update" in operations and operations["update"].missing is not None
+    return {
+        "sends": tuple(operations),
+        "retried": tuple(name for name in REPEATABLE if retries[name]),
+        "create_retries": retries["create"],
+        "update_retries": retries["update"],
+        "update_refuses_deleted": refuses_deleted,
+        # A node of an eventually consistent service may rightly accept an update before it hears of the delete.
+        "races_deletes": refuses_deleted and "delete" in operations and "eventual" not in promises,
+        "follows_pages": "list" in operations and bool(operations["list"].next),
+    }
+
+
+def record_checks(operations: Mapping[str, OperationTable], promises: Collection[str]) -> list[str]:
+    """Return the default checks for a service with these operations."""
+    checks = [*promised_checks(RECORDS, promises), "unique-ids"]
+    if "delete" in operations:
+        checks.append("no-resurrection")
+    if derived_options(operations, promises)["retried"]:
+        checks.append("at-most-once")
+    if "list" in operations:
+        checks.append("list-matches-reads")
+    return checks

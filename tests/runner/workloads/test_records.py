@@ -1,0 +1,140 @@
+"""Clients of `records` keep the rules on which its checks rely, whatever the outcomes of their operations are."""
+
+from collections import Counter
+from random import Random
+
+import pytest
+from msgspec.structs import replace
+
+from chaosctl.runner.workloads.records import Records, RecordsOptions
+from chaosctl.runner.workloads.workload import Outcome
+
+NODES = ("n1", "n2")
+RETRIES = {"retried": ("create", "update"), "create_retries": 2, "update_retries": 2}
+
+
+def records(**options):
+    return Records(RecordsOptions(**options), NODES, {})
+
+
+def acknowledge(workload, invocation):
+    workload.observe(invocation, workload.outcome(invocation, {"id": f"id-{invocation.value[0]}", "value": None}))
+    return invocation
+
+
+class Referee:
+    """Sends operations and ends them at random, and keeps its own count of what may still take effect."""
+
+    def __init__(self, workload, seed):
+        self.workload = workload
+        self.random = Random(seed)
+        self.in_flight = []
+        self.created = set()
+        self.deleted = set()
+        self.unfinished = Counter()
+        self.attempts = Counter()
+        self.raced_deletes = 0
+
+    def send(self, invocation):
+        if invocation is None:
+            return
+        name, value = invocation.value
+        assert invocation.f == "create" or name in self.created
+        assert invocation.f == "read" or name not in self.deleted
+        if invocation.f == "delete":
+            self.raced_deletes += self.unfinished[name] > 0
+            self.deleted.add(name)
+        elif value:
+            self.unfinished[name] += 1
+            self.attempts[invocation.f, value] += 1
+        self.in_flight.append(invocation)
+
+    def end_one(self):
+        invocation = self.in_flight.pop(self.random.randrange(len(self.in_flight)))
+        name, value = invocation.value
+        [kind] = self.random.choices(("ok", "fail", "info"), (8, 1, 1))
+        if value and kind != "info":
+            self.unfinished[name] -= 1
+        if kind == "ok":
+            self.created.add(name)
+            acknowledge(self.workload, invocation)
+            self.send(self.workload.follow_up(invocation, self.random.choice(NODES)))
+            return
+        if invocation.f == "delete" and kind == "fail":
+            self.deleted.remove(name)
+        self.workload.observe(invocation, Outcome(kind, error=["timeout"]))
+        if retry := self.workload.retry(invocation):
+            self.send(replace(retry, retries=retry.retries + 1))
+
+    def play(self, rounds=300):
+        workload, random = self.workload, self.random
+        for number in range(rounds):
+            load = workload.next(0, random)
+            self.send(load)
+            self.send(workload.twin(load, random))
+            for probe in random.choice((workload.race, workload.last_writes))(4, random) if number % 3 == 0 else ():
+                self.send(probe)
+            if number % 20 == 0:
+                workload.saw_fault(is_start=number % 40 == 0)
+            while len(self.in_flight) > 3:
+                self.end_one()
+        return self
+
+
+@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("retries", [{}, RETRIES], ids=["once", "retried"])
+@pytest.mark.parametrize("races_deletes", [False, True])
+def test_only_promised_writes_are_repeated_or_race_with_a_delete(seed, retries, races_deletes):
+    referee = Referee(records(races_deletes=races_deletes, **retries), seed).play()
+    assert {f for (f, _value), count in referee.attempts.items() if count > 1} == set(retries.get("retried", ()))
+    assert (referee.raced_deletes > 0) == races_deletes
+    assert referee.deleted
+    final_reads = {(read.node, read.value[0]) for read in referee.workload.final() if read.f == "read"}
+    assert final_reads == {(node, name) for node in NODES for name in referee.created}
+
+
+def test_clients_send_only_what_the_service_has():
+    referee = Referee(records(sends=("create", "read")), seed=1).play()
+    assert {f for f, _value in referee.attempts} == {"create"}
+    assert not referee.deleted
+    assert {read.f for read in referee.workload.final()} == {"read"}
+
+
+def test_after_a_fault_each_node_gets_old_new_overwritten_and_indeterminate_writes_again():
+    workload = records(**RETRIES)
+    oldest, *_, deleted, newest = [acknowledge(workload, workload.create()) for _ in range(100)]
+    overwritten, _latest = [acknowledge(workload, workload.update(newest.value[0])) for _ in range(2)]
+    in_doubt = workload.create()
+    workload.saw_fault(is_start=True)
+    workload.observe(in_doubt, Outcome("info", error=["connection-broken"]))
+    acknowledge(workload, workload.delete(deleted.value[0]))
+    workload.saw_fault(is_start=False)
+
+    for node in NODES:
+        repeats = list(iter(lambda node=node: workload.follow_up(workload.read(1), node), None))
+        assert all(write in repeats for write in (oldest, newest, overwritten, in_doubt))
+        assert deleted not in repeats
+    assert workload.follow_up(overwritten, "n1") == workload.read(newest.value[0])
+
+
+def test_a_write_is_retried_as_often_as_the_file_says():
+    workload = records(retried=("create",), create_retries=2)
+    create = workload.create()
+    assert [bool(workload.retry(replace(create, retries=count))) for count in range(3)] == [True, True, False]
+
+
+def test_a_script_cannot_break_the_rules():
+    workload = records()
+
+    def is_sent(f, value, outcome="ok"):
+        step = workload.scripted(f, value)
+        if workload.admit_scripted(step):
+            workload.observe(step, Outcome("fail", error=["not-sent"]))
+            return False
+        workload.observe(step, Outcome(outcome, [*step.value, "a"]))
+        return True
+
+    assert not is_sent("read", 1)
+    assert all([is_sent("create", 1), is_sent("create", 2), is_sent("update", [2, 3], "info"), is_sent("delete", 1)])
+    assert not any([is_sent("delete", 1), is_sent("update", [1, 4]), is_sent("delete", 2), is_sent("delete", 2)])
+    assert is_sent("read", 1)

@@ -1,0 +1,124 @@
+"""A service with records, in the style and with the bug that its arguments name: PORT DATA [WORD...].
+
+It appends each change to a log before it responds, so it survives a crash of its process. The words are:
+
+    digits      IDs are texts such as "7", and a request's body must have them as such
+    form        a create gets a 303 to its record, and an update or a delete a 303 to the list
+    accepted    each write gets a 202
+    soft        a deleted record is still returned, with "deleted": true
+    strict      a repeated request gets a 422, and no copy of the first response
+    pages       a list has seven records on each page, with a cursor, a URL, and the header Link
+
+    keys-in-memory, forgets-deletes     the bugs: a restart loses the idempotency keys, or the deletes
+"""
+
+import json
+import sys
+import threading
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+from socketserver import TCPServer
+from urllib.parse import parse_qs, urlsplit
+
+PAGE_SIZE = 7
+
+
+class Store:
+    def __init__(self, log, words):
+        self.log = log
+        self.words = words
+        self.records = {}
+        self.ids_by_key = {}
+        for line in log.read_text().splitlines() if log.exists() else ():
+            change = json.loads(line)
+            if not (change["deleted"] and "forgets-deletes" in words):
+                self.apply(change)
+        if "keys-in-memory" in words:
+            self.ids_by_key.clear()
+
+    def apply(self, change):
+        self.records[change["id"]] = {"text": change["text"], "deleted": change["deleted"]}
+        if change["key"]:
+            self.ids_by_key[change["key"]] = change["id"]
+
+    def serve(self, method, target, body, key):
+        """Return the status, the body and the headers of the response."""
+        url = urlsplit(target)
+        collection, _, name = url.path.strip("/").partition("/")
+        if collection != "notes":
+            return 404, {}, {}
+        if method == "GET" and not name:
+            return self.page(int(parse_qs(url.query).get("after", ["0"])[0]))
+        if method != "GET" and key in self.ids_by_key:
+            return (422, {}, {}) if "strict" in self.words else self.done(method, self.ids_by_key[key])
+        if method == "POST":
+            return self.write(method, name or str(len(self.records) + 1), body, key)
+        return self.serve_record(method, name, body, key)
+
+    def serve_record(self, method, name, body, key):
+        record = self.records.get(name)
+        is_shown = record and (not record["deleted"] or (method == "GET" and "soft" in self.words))
+        if not is_shown:
+            return 404, {}, {}
+        if method == "GET":
+            return 200, record, {}
+        if body.get("id", name) != name:
+            return 400, {"error": "the ID must be a text"}, {}
+        return self.write(method, name, body, key)
+
+    def write(self, method, name, body, key):
+        text = body["text"] if "text" in body else self.records[name]["text"]
+        change = {"id": name, "text": text, "deleted": method == "DELETE", "key": key}
+        with self.log.open("a") as log:
+            log.write(json.dumps(change) + "\n")
+        self.apply(change)
+        return self.done(method, name)
+
+    def done(self, method, name):
+        headers = {"Location": f"/notes/{name}" if method == "POST" else "/notes"}
+        if "form" in self.words:
+            return 303, {}, headers
+        return 202 if "accepted" in self.words else 200, {"id": name if "digits" in self.words else int(name)}, headers
+
+    def page(self, start):
+        items = [record for record in self.records.values() if not record["deleted"]]
+        end = start + PAGE_SIZE if "pages" in self.words else len(items)
+        if end >= len(items):
+            return 200, {"items": items[start:], "cursor": None}, {}
+        url = f"/notes?after={end}"
+        return 200, {"items": items[start:end], "cursor": end, "url": url}, {"Link": f'<{url}>; rel="next"'}
+
+
+class Handler(BaseHTTPRequestHandler):
+    protocol_version = "HTTP/1.1"
+    disable_nagle_algorithm = True
+
+    def do_GET(self):
+        body = json.loads(self.rfile.read(int(self.headers.get("Content-Length", 0))) or "{}")
+        with self.server.lock:
+            status, document, headers = self.server.store.serve(self.command, self.path, body, self.headers["Key"])
+        text = json.dumps(document).encode()
+        self.send_response(status)
+        for name, value in (headers | {"Content-Length": len(text)}).items():
+            self.send_header(name, value)
+        self.end_headers()
+        self.wfile.write(text)
+
+    do_POST = do_PUT = do_DELETE = do_GET  # noqa: N815 - the names that http.server looks for.
+
+    def log_message(self, *_):
+        pass
+
+
+class Server(ThreadingHTTPServer):
+    request_queue_size = 128
+    server_bind = TCPServer.server_bind  # Skips a reverse DNS lookup, which is slow on some Macs.
+
+    def __init__(self, port, folder, words):
+        super().__init__(("127.0.0.1", port), Handler)
+        self.store = Store(Path(folder, "log"), words)
+        self.lock = threading.Lock()
+
+
+if __name__ == "__main__":
+    Server(int(sys.argv[1]), sys.argv[2], sys.argv[3:]).serve_forever()

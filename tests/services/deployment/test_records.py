@@ -1,0 +1,128 @@
+"""Whole runs on a service with records: each style passes, a bug fails, and an error in the file gets no verdict."""
+
+import json
+import sys
+from pathlib import Path
+
+import pytest
+
+from chaosctl.recording.calls import calls_of
+from chaosctl.services.deployment import preflight
+from chaosctl.support.errors import RunError
+from tests.conftest import ends_as
+
+pytestmark = [pytest.mark.thorough, pytest.mark.processes]
+
+OPERATIONS = {
+    "create": 'post = "/notes", body = { text = "{value}" }, extract = "id", headers = { Key = "{id}" }, retries = 2',
+    "read": 'get = "/notes/{key}", extract = "text", missing = 404',
+    "update": 'put = "/notes/{key}", body = { text = "{value}" }, missing = 404',
+    "delete": 'delete = "/notes/{key}", missing = 404',
+    "list": 'get = "/notes", extract = "items.*.text"',
+}
+CRASH = '[{ kind = "crash", target = "n1", at = "1s", duration = "100ms" }]'
+
+FROM_HEADER = {"create": 'post = "/notes", body = { text = "{value}" }, extract = "header:Location"'}
+CHOSEN_BY_CLIENT = {"create": 'post = "/notes/{key}", body = { text = "{value}" }'}
+ID_IN_BODY = {"update": 'put = "/notes/{key}", body = { id = "{key}", text = "{value}" }'}
+SOFT = {"read": 'get = "/notes/{key}", extract = "text", missing = [404, { deleted = true }]'}
+RETRIED_UPDATE = {"update": OPERATIONS["update"] + ', headers = { Key = "{id}" }, retries = 1'}
+
+
+def paged(keys):
+    return {"list": f"{OPERATIONS['list']}, {keys}"}
+
+
+def experiment(words, changes, faults=CRASH, workload="", operations=OPERATIONS):
+    start = [sys.executable, str(Path(__file__).with_name("styled_records.py")), "{port:80}", "{data}", *words.split()]
+    tables = "\n".join(f"{name} = {{ {keys} }}" for name, keys in (operations | changes).items())
+    return f"""
+name = "records"
+duration = "1500ms"
+grace = "1s"
+settle = "0s"
+faults = {faults}
+workload = {{ timeout = "10s", {workload or "rate = 100"} }}
+system.nodes = 1
+[system.service]
+start = {json.dumps(start)}
+ready = "http://{{listen:80}}"
+[system.service.operations]
+{tables}
+"""
+
+
+@pytest.fixture(autouse=True)
+def _short_waits(monkeypatch):
+    monkeypatch.setattr(preflight, "READ_RETRY_S", 0.001)  # This service never lags.
+
+
+@pytest.mark.rows(ci=1)
+@pytest.mark.parametrize(
+    ("words", "changes"),
+    [
+        ("soft strict pages", SOFT | RETRIED_UPDATE | paged('next = "cursor", next_parameter = "after"')),
+        ("form pages", FROM_HEADER | paged('next = "header:Link"')),
+        ("accepted digits", ID_IN_BODY),
+        ("pages", CHOSEN_BY_CLIENT | paged('next = "url"')),
+    ],
+)
+def test_a_correct_service_passes_in_any_style(on_processes, words, changes):
+    run = on_processes(experiment(words, changes))
+    assert ends_as(run.finished.verdict, "pass"), run.why
+    assert all("ok" in run.outcomes(name) for name in OPERATIONS)
+
+
+@pytest.mark.rows(ci=1)
+@pytest.mark.parametrize(
+    ("bug", "changes", "check"),
+    [
+        ("keys-in-memory", {}, "at-most-once"),
+        ("keys-in-memory", FROM_HEADER | RETRIED_UPDATE, "linearizable"),
+        ("forgets-deletes", {}, "no-resurrection"),
+    ],
+)
+def test_a_bug_fails_at_a_crash_of_the_file(on_processes, bug, changes, check):
+    run = on_processes(experiment(bug, changes))
+    assert check in {each.name for each in run.finished.verdict.checks if each.result == "fail"}
+
+
+@pytest.mark.conformance
+def test_a_set_with_pages_loses_nothing(on_processes):
+    operations = {"add": 'post = "/notes", body = { text = "{element}" }', "read": paged('next = "url"')["list"]}
+    run = on_processes(experiment("pages", {}, workload='kind = "g-set", rate = 20', operations=operations))
+    assert ends_as(run.finished.verdict, "pass"), run.why
+
+
+@pytest.mark.conformance
+def test_a_script_names_records_by_their_first_value(on_processes):
+    steps = [("create", 1), ("update", [1, 2]), ("read", 1), ("delete", 1), ("read", 1)]
+    script = ", ".join(
+        f'{{ at = "{2 * index}s", f = "{f}", value = {value} }}' for index, (f, value) in enumerate(steps)
+    )
+    text = experiment("", FROM_HEADER, faults="[]", workload=f"script = [{script}]")
+    run = on_processes(text, overrides=["duration=9s"])
+    reads = [call.result for call in calls_of(run.finished.recording) if call.invoked.f == "read"]
+    assert [value for name, value in reads if name == 1] == [2, None, None]
+
+
+@pytest.mark.rows(ci=1)
+@pytest.mark.parametrize(
+    ("words", "changes", "advice"),
+    [
+        ("soft", {}, r"read: .* add \{ deleted = true \} to `missing`"),
+        ("", {"create": OPERATIONS["create"].replace('"id"', '"note.id"')}, 'create: .*extract = "id"'),
+        ("", {"read": 'get = "/note/{key}", extract = "text"'}, "read: .*Correct the path"),
+        ("", {"update": 'put = "/note/{key}", body = { text = "{value}" }, missing = 404'}, "update: .*correct the"),
+        ("", {"update": 'put = "/notes/{key}", body = { txt = "{value}" }'}, "update: .*`body`"),
+        ("", {"delete": 'delete = "/note/{key}"'}, "delete: .*correct the request"),
+        ("", {"list": 'get = "/note"'}, "list: .*Correct its path"),
+        ("", {"list": 'get = "/notes", extract = "items"'}, r'list: .*extract = "items.\*.text"'),
+        ("pages", paged('next = "link"'), "list: .*Correct `next`"),
+        ("pages", paged('next = "cursor"'), "list: .*`next_parameter`"),
+        ("pages", paged('next = "cursor", next_parameter = "from"'), "list: .*`next_parameter`"),
+    ],
+)
+def test_the_preflight_names_the_key_to_correct(on_processes, words, changes, advice):
+    with pytest.raises(RunError, match=f"operations.{advice}"):
+        on_processes(experiment(words, changes))

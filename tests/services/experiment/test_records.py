@@ -1,0 +1,87 @@
+"""Defaults and errors of a service with records. These tests start nothing."""
+
+import pytest
+
+from chaosctl.experiment.load import load
+from chaosctl.runner.catalogue import catalogue
+from chaosctl.runner.plan import make_plan
+from chaosctl.support.errors import BadInput
+
+CREATE = 'create = { post = "/notes", body = "{value}", extract = "id" }'
+RETRIED = 'create = { post = "/notes?request={id}", body = "{value}", extract = "id", retries = 2 }'
+READ = 'read = { get = "/notes/{key}" }'
+UPDATE = 'update = { put = "/notes/{key}", body = "{value}", missing = 404 }'
+DELETE = 'delete = { delete = "/notes/{key}" }'
+LIST = 'list = { get = "/notes", next = "header:Link" }'
+ALL = (RETRIED, READ, UPDATE, DELETE, LIST)
+
+
+def loaded(operations, keys=""):
+    service = 'start = ["./notes", "{port:80}"]\nready = "http://{listen:80}"\n[system.service.operations]'
+    return load("\n".join(['name = "notes"', keys, "[system.service]", service, *operations]), catalogue())
+
+
+def script(*steps):
+    tables = (f'{{ at = "1s", f = "{f}", value = {value} }}' for f, value in steps)
+    return f"workload.script = [{', '.join(tables)}]"
+
+
+@pytest.mark.parametrize(
+    ("operations", "keys", "checks"),
+    [
+        ((CREATE, READ), "", "linearizable unique-ids"),
+        ((CREATE, READ, DELETE), 'expect.promise = "eventual"', "eventual-consistency unique-ids no-resurrection"),
+        (ALL, "", "linearizable unique-ids no-resurrection at-most-once list-matches-reads"),
+    ],
+)
+def test_the_operations_select_the_checks(operations, keys, checks):
+    experiment = loaded(operations, keys)
+    assert (experiment.workload.kind, list(experiment.expect.checks)) == ("records", checks.split())
+
+
+@pytest.mark.parametrize(("keys", "races"), [("", True), ('expect.promise = "eventual"', False)])
+def test_updates_race_with_deletes_only_if_every_node_must_reject_them(keys, races):
+    options = make_plan(loaded(ALL, keys), seed=1).workload.options
+    assert (options.retried, options.update_refuses_deleted, options.follows_pages) == (("create",), True, True)
+    assert options.races_deletes == races
+
+
+def test_an_application_may_call_its_own_operations_create_and_delete():
+    text = """name = "shop"
+[system.services.db]
+kind = "postgresql"
+[system.services.api]
+start = ["./api", "{port:80}", "{db:5432}"]
+ready = "http://{listen:80}"
+operations = { create = { post = "/orders/{id}" }, delete = { delete = "/carts/{id}" } }
+"""
+    assert load(text, catalogue()).workload.kind == "application"
+
+
+@pytest.mark.parametrize(
+    ("operations", "keys", "place"),
+    [
+        ((RETRIED.replace("?request={id}", ""), READ), "", "operations.create.retries"),
+        ((CREATE, READ, 'delete = { delete = "/{key}/{id}", retries = 1 }'), "", "operations.delete.retries"),
+        (('create = { post = "/notes", body = "{value}" }', READ), "", "operations.create"),
+        (('create = { post = "/notes", extract = "id" }', READ), "", "operations.create"),
+        ((CREATE.replace('"id"', '"header:"'), READ), "", "operations.create.extract"),
+        ((CREATE, 'read = { get = "/notes/{id}" }'), "", "operations.read"),
+        ((CREATE, 'read = { get = "/{key}", extract = "header:Text" }'), "", "operations.read.extract"),
+        ((CREATE, 'read = { get = "/{key}", next = "next" }'), "", "operations.read.next"),
+        ((CREATE, READ, 'list = { get = "/", next_parameter = "after" }'), "", "operations.list.next_parameter"),
+        (ALL, 'workload.options.sends = ["create"]', "workload.options.sends"),
+        ((CREATE, READ), script(("create", 1), ("delete", 1)), r"script\[1\].f"),
+        ((CREATE, READ), script(("create", 1), ("create", 1)), r"script\[1\].value"),
+        (ALL, script(("create", 1), ("read", 2)), r"script\[1\].value"),
+        (ALL, script(("create", 1), ("update", [1, 1])), r"script\[1\].value"),
+        (ALL, script(("create", 1), ("delete", 1), ("delete", 1)), r"script\[2\].value"),
+    ],
+)
+def test_what_would_give_a_wrong_verdict_is_an_error(operations, keys, place):
+    with pytest.raises(BadInput, match=f"{place}: "):
+        loaded(operations, keys)
+
+
+def test_a_script_may_repeat_a_write_with_retries():
+    assert len(loaded(ALL, script(("create", 1), ("create", 1))).workload.script) == 2
