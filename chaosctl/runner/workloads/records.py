@@ -70,7 +70,7 @@ LIST_PATIENCE_S = 30.0
 
 
 class RecordsOptions(WorkloadOptions, frozen=True):
-    """What clients do. Only `reads` is yours to set, because the others follow from the operations of the service."""
+    """What clients do. For a service, set only `reads`, because the others follow from its operations."""
 
     reads: Share = 0.5
     """Fraction of reads."""
@@ -88,6 +88,10 @@ class RecordsOptions(WorkloadOptions, frozen=True):
     """Whether updates race with deletes. They do with that promise, unless the service is only `eventual`."""
     follows_pages: bool = False
     """Whether `list` has `next`."""
+
+    def __post_init__(self) -> None:
+        if not {"create", "read"} <= set(self.sends) <= set(OPERATIONS):
+            raise ValueError("sends needs create and read, and may have update, delete and list.")
 
     def shares(self) -> dict[str, float]:
         return {f: 0 for f in OPERATIONS if f not in self.sends}
