@@ -98,7 +98,7 @@ def test_a_set_with_pages_loses_nothing(on_processes):
 def test_a_script_names_records_by_their_first_value(on_processes):
     steps = [("create", 1), ("update", [1, 2]), ("read", 1), ("delete", 1), ("read", 1)]
     script = ", ".join(
-        f'{{ at = "{2 * index}s", f = "{f}", value = {value} }}' for index, (f, value) in enumerate(steps)
+        f'{{ at = "{2 * index}s", node = "n1", f = "{f}", value = {value} }}' for index, (f, value) in enumerate(steps)
     )
     text = experiment("", FROM_HEADER, faults="[]", workload=f"script = [{script}]")
     run = on_processes(text, overrides=["duration=9s"])

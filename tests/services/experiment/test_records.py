@@ -22,7 +22,7 @@ def loaded(operations, keys=""):
 
 
 def script(*steps):
-    tables = (f'{{ at = "1s", f = "{f}", value = {value} }}' for f, value in steps)
+    tables = (f'{{ at = "1s", node = "n1", f = "{f}", value = {value} }}' for f, value in steps)
     return f"workload.script = [{', '.join(tables)}]"
 
 
