@@ -38,8 +38,8 @@ VERBS: dict[str, tuple[str, ...]] = {
 }
 """The verbs of each data type. The operations of an application differ for each experiment, so it has none."""
 
-USUAL_VERBS = {"broadcast": "add", "increment": "add"}
-"""Without a declaration, the name of an operation is its verb, except for these names of Maelstrom and Jepsen."""
+USUAL_VERBS = {"broadcast": "add"}
+"""Without a declaration, the name of an operation is its verb, except for this name of Maelstrom."""
 
 
 class Semantics(msgspec.Struct, frozen=True):

@@ -10,8 +10,8 @@ from collections.abc import Hashable
 from typing import Any, TypedDict, Unpack
 
 from chaosctl.analysis.checks.linearizability.models import OPERATIONS_WITH_RESULT
-from chaosctl.analysis.checks.values import hashable, to_json
 from chaosctl.analysis.facts.registers import is_key_value_pair
+from chaosctl.analysis.facts.values import hashable, to_json
 from chaosctl.analysis.verdict.result import Evidence
 from chaosctl.recording.calls import Call
 from chaosctl.recording.event_types import RecordedEvent
@@ -130,6 +130,7 @@ def call_text(call: Call, key: Hashable = None, *, mark_unanswered: bool = True)
         c4 completed dequeue through n1: "a"
     """
     f = call.invoked.f
+    verb = call.verb
     argument = _without_key(call.invoked.value, key)
     result = _without_key(call.result, key)
     is_answered = call.outcome == "ok"
@@ -145,15 +146,15 @@ def call_text(call: Call, key: Hashable = None, *, mark_unanswered: bool = True)
         return f" {preposition} key {value_text(key)}" if _starts_with_key(call.invoked.value, key) else ""
 
     caller = caller_name(call)
-    if f in ("write", "put") and not has_result:
+    if verb in ("write", "put") and not has_result:
         return f"{caller} wrote {value_text(argument)}{key_text('to')}{through}{no_answer_mark}"
-    if f == "cas" and is_key_value_pair(argument) and not has_result:
+    if verb == "cas" and is_key_value_pair(argument) and not has_result:
         old, new = map(value_text, argument)
         return f"{caller} replaced {old} with {new}{key_text('in')}{through}{no_answer_mark}"
     if not is_answered:
         to_node = f" to {node}" if node else ""
         return f"{caller} sent {request}{key_text('for')}{to_node} and got no response"
-    if f in ("read", "get"):
+    if verb in ("read", "get"):
         return f"{caller} read {value_text(result)}{key_text('from')}{through}"
     completion = f"{caller} completed {request}{key_text('on')}{through}"
     return f"{completion}: {value_text(result)}" if has_result else completion
@@ -166,7 +167,7 @@ def _has_result_to_show(call: Call) -> bool:
     """
     if call.outcome != "ok":
         return False
-    return call.invoked.f in OPERATIONS_WITH_RESULT or call.result not in (None, call.invoked.value)
+    return call.verb in OPERATIONS_WITH_RESULT or call.result not in (None, call.invoked.value)
 
 
 def _starts_with_key(value: Any, key: Hashable) -> bool:

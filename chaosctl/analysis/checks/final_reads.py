@@ -15,8 +15,7 @@ from chaosctl.analysis.facts.damaged_files import damaged_nodes
 from chaosctl.analysis.facts.visibility import visibility_of
 from chaosctl.analysis.verdict.advice import still_settling
 from chaosctl.analysis.verdict.result import CheckResult, passed, untested
-from chaosctl.recording.calls import Call, successful_calls
-from chaosctl.recording.events import json_key
+from chaosctl.recording.calls import Call
 from chaosctl.recording.files.verdict_document import Overdue
 from chaosctl.recording.recording import Recording
 from chaosctl.support.units import NS_PER_S
@@ -84,12 +83,6 @@ def final_reads_of(recording: Recording, adds: list[Call], reads: list[Call]) ->
         finals = [read for read in reads if read.invoked.index > last_add_row]
     last_by_node = {read.last.node: read for read in finals}
     return list(last_by_node.values())
-
-
-def last_final_reads_of_keys(recording: Recording) -> list[Call]:
-    """Return each node's last final read of each key. Final reads that lag are repeated, and only the last counts."""
-    finals = successful_calls(recording, "read", final=True)
-    return list({(read.node, json_key(read.invoked.value)): read for read in finals}.values())
 
 
 def unread_nodes(recording: Recording, finals: list[Call]) -> set[str]:

@@ -18,7 +18,7 @@ from chaosctl.analysis.checks.consistency.objects import arguments_look_keyed, f
 from chaosctl.analysis.checks.evidence import value_text
 from chaosctl.analysis.checks.isolation.txns import MICRO_OP_LENGTH, READS
 from chaosctl.analysis.checks.linearizability.models import Model, MultiRegister, Mutex, OwnerAwareMutex
-from chaosctl.analysis.checks.values import hashable
+from chaosctl.analysis.facts.values import hashable
 from chaosctl.analysis.importing.data_types import DATA_TYPES, choose_data_type
 from chaosctl.analysis.importing.formats import TOO_DEEP_MESSAGE, ImportedHistory, is_too_deep
 from chaosctl.analysis.importing.shapes import with_writes_as_adds, writes_add_to_set

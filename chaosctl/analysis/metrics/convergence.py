@@ -10,12 +10,14 @@ repairs come from the events of the nodes, and are exact.
 
 from bisect import bisect_right
 from collections import defaultdict
+from collections.abc import Hashable
 from operator import attrgetter, itemgetter
 from typing import ClassVar, NamedTuple
 
+from chaosctl.analysis.facts.registers import stored_name
 from chaosctl.analysis.facts.visibility import visibility_of
 from chaosctl.analysis.facts.visibility.accesses import Read, Write, missed_by_final_reads
-from chaosctl.analysis.metrics.consistency import WORKLOADS_WITH_CONCURRENT_READS
+from chaosctl.analysis.metrics.consistency import WITH_CONCURRENT_READS
 from chaosctl.analysis.metrics.metric import (
     PHASES,
     Dimension,
@@ -64,7 +66,7 @@ class ConvergenceTime:
     unit: ClassVar[str] = "s"
     better: ClassVar[Direction] = "lower"
     dimensions: ClassVar[tuple[Dimension, ...]] = ("phase",)
-    needs = (AnyOf(workloads=WORKLOADS_WITH_CONCURRENT_READS, events=("prepared",)), READS, WRITES)
+    needs = (AnyOf(data_types=WITH_CONCURRENT_READS, events=("prepared",)), READS, WRITES)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the longest time per phase; nothing if no write could be observed."""
@@ -104,7 +106,7 @@ def _write_lags(observed: Observed) -> list[_WriteLag]:
     if all(read.call.invoked.final for read in visibility.reads):
         return []
 
-    reads_by_key: defaultdict[str, dict[str, list[Read]]] = defaultdict(dict)
+    reads_by_key: defaultdict[Hashable, dict[str, list[Read]]] = defaultdict(dict)
     last_misses: dict[Write, dict[str, Read]] = {}
     for read in visibility.reads:
         node = read.call.node
@@ -130,8 +132,8 @@ def _write_lags(observed: Observed) -> list[_WriteLag]:
             arrived_ns = END_OF_TIME
         elif may_lag:
             read_ns = _read_everywhere_ns(write, misses, reads_by_key[write.key])
-            arrived_ns = min(read_ns, _next_agreement_ns(agreements.get(write.key, []), missed_ns))
-            if write.key not in canary_keys:
+            arrived_ns = min(read_ns, _next_agreement_ns(agreements.get(stored_name(write.key), []), missed_ns))
+            if stored_name(write.key) not in canary_keys:
                 next_arrival_ns = arrived_ns
             elif not agreements:  # Clients hardly read a canary key, so the next write stands for it.
                 arrived_ns = min(arrived_ns, max(missed_ns, next_arrival_ns))
@@ -166,7 +168,7 @@ def _agreements(recording: Recording) -> dict[str, list[Span]]:
         return {}
     events_by_key: defaultdict[str, list[Stored]] = defaultdict(list)
     for event in events:
-        events_by_key[str(event.key)].append(event)
+        events_by_key[stored_name(event.key)].append(event)
 
     agreements: dict[str, list[Span]] = {key: [] for key in events_by_key}
     for key, key_events in events_by_key.items():

@@ -10,7 +10,7 @@ loss end at the moment of that loss. If it then passes, all its violations conce
 """
 
 from collections import defaultdict
-from collections.abc import Collection
+from collections.abc import Collection, Hashable
 from dataclasses import replace as replace_recording
 from operator import attrgetter
 from typing import NamedTuple
@@ -19,8 +19,10 @@ from msgspec.structs import replace
 
 from chaosctl.analysis.checks import DURABILITY, load_check
 from chaosctl.analysis.facts.phases import FaultPeriod, Phases
-from chaosctl.analysis.facts.visibility import KEYED_WORKLOADS, visibility_of
-from chaosctl.analysis.facts.visibility.accesses import Visibility, Write, hashable_set
+from chaosctl.analysis.facts.registers import stored_name
+from chaosctl.analysis.facts.values import hashable, hashable_set
+from chaosctl.analysis.facts.visibility import has_independent_keys, visibility_of
+from chaosctl.analysis.facts.visibility.accesses import Visibility, Write, object_calls
 from chaosctl.analysis.facts.visibility.registers import conflict_losers
 from chaosctl.analysis.facts.visibility.reported_losses import OlderWinner, displaced_by_older, older_winners
 from chaosctl.analysis.metrics.consistency import lost_writes
@@ -30,7 +32,6 @@ from chaosctl.analysis.verdict.losses import faults_between, losses_of
 from chaosctl.analysis.verdict.result import CheckResult, Evidence, Rank, Verdict, untested
 from chaosctl.experiment.guarantees import why_loss_is_allowed
 from chaosctl.faults.node_faults import Crash
-from chaosctl.recording.calls import calls_of
 from chaosctl.recording.recording import Recording
 from chaosctl.recording.records import Operation
 from chaosctl.support.units import END_OF_TIME
@@ -59,7 +60,7 @@ def apply_accepted_losses(recording: Recording, checks: dict[str, CheckResult], 
             judged.checks[DURABILITY] = _in_doubt(checks[DURABILITY], allowed_stops[0][0], recording)
 
     # Without keys, we cannot set the lost data apart, so any later violation may follow from it.
-    if recording.info.workload not in KEYED_WORKLOADS:
+    if not has_independent_keys(recording.info):
         for name, result in judged.checks.items():
             if name != DURABILITY and (earlier_stop := _allowed_stop_before(result, recording)):
                 judged.checks[name] = _in_doubt(result, earlier_stop, recording)
@@ -83,7 +84,8 @@ def _why_accepted(recording: Recording, causes: list[tuple[FaultPeriod, ...]]) -
 
 def _have_all_lost_to_older(recording: Recording) -> bool:
     visibility = visibility_of(recording)
-    others = visibility.lost - displaced_by_older(recording, visibility, _keys_with_loss(visibility))
+    names = set(map(stored_name, _keys_with_loss(visibility)))
+    others = visibility.lost - displaced_by_older(recording, visibility, names)
     conflicts = older_winners(recording, visibility.writes)
     return all(any(_went_with_loser(write, conflict) for conflict in conflicts) for write in others)
 
@@ -137,7 +139,7 @@ def _other_violation(name: str, result: CheckResult, recording: Recording) -> Ch
         return None
     if getattr(load_check(name, info=recording.info), "holds_despite_loss", False):
         return result
-    if recording.info.workload not in KEYED_WORKLOADS:
+    if not has_independent_keys(recording.info):
         is_only_loss = bool(result.damage) and all("lost-writes" in damage.counted_as for damage in result.damage)
         return None if is_only_loss else result
 
@@ -148,7 +150,7 @@ def _other_violation(name: str, result: CheckResult, recording: Recording) -> Ch
     return None if remainder.result is Verdict.PASS or has_nothing_to_judge else remainder
 
 
-def _keys_with_loss(visibility: Visibility) -> set[str]:
+def _keys_with_loss(visibility: Visibility) -> set[Hashable]:
     return {write.key for write in visibility.lost | visibility.beside_lost}
 
 
@@ -163,14 +165,14 @@ def _history_without_loss(recording: Recording) -> list[Operation]:
     )
     invented = _reads_of_unwritten_values(visibility)
     rows: list[Operation | None] = []
-    for call in calls_of(recording):
-        is_elsewhere = _without_keys(call.invoked, keys) == call.invoked
+    for call in object_calls(recording):
+        is_elsewhere = _without_keys(call.invoked, call.verb, keys) == call.invoked
         if is_elsewhere or call.ended_ns < loss_ns or call.invoked.index in invented:
             rows += call.rows
         elif call.invoked.time < loss_ns:
             rows.append(call.invoked)  # It was in flight, so its outcome is unknown.
         else:
-            rows += [_without_keys(row, keys) for row in call.rows]
+            rows += [_without_keys(row, call.verb, keys) for row in call.rows]
     return sorted(filter(None, rows), key=attrgetter("index"))
 
 
@@ -178,17 +180,17 @@ def _reads_of_unwritten_values(visibility: Visibility) -> set[int]:
     """Return the invocations of the reads that returned a value which no client wrote to that key."""
     if visibility.is_guess:  # A sum is not the value of any write.
         return set()
-    written: defaultdict[str, set[object]] = defaultdict(set)
+    written: defaultdict[Hashable, set[object]] = defaultdict(set)
     for write in visibility.writes:
         written[write.key].add(write.value)
     return {read.invocation_index for read in visibility.reads if not hashable_set(read.values) <= written[read.key]}
 
 
-def _without_keys(row: Operation, keys: set[str]) -> Operation | None:
+def _without_keys(row: Operation, verb: str, keys: set[Hashable]) -> Operation | None:
     """Return a row of the history without its steps on these keys, or None if it has no others."""
-    if row.f != "txn":
-        return None if str(row.value[0]) in keys else row
-    steps = [step for step in row.value if str(step[1]) not in keys]
+    if verb != "txn":
+        return None if hashable(row.value[0]) in keys else row
+    steps = [step for step in row.value if hashable(step[1]) not in keys]
     return replace(row, value=steps) if steps else None
 
 

@@ -19,8 +19,9 @@ from typing import NamedTuple
 
 from chaosctl.analysis.facts.phases import FaultPeriod, Phases
 from chaosctl.analysis.facts.steps import recorded_steps
+from chaosctl.analysis.facts.values import hashable_set
 from chaosctl.analysis.facts.visibility import visibility_of
-from chaosctl.analysis.facts.visibility.accesses import Read, Write, hashable_set, kept_somewhere
+from chaosctl.analysis.facts.visibility.accesses import Read, Write, kept_somewhere
 from chaosctl.recording.calls import Call
 from chaosctl.recording.recording import Recording, cached_per_recording
 from chaosctl.support.units import END_OF_TIME
@@ -44,7 +45,7 @@ def losses_of(recording: Recording) -> list[Miss]:
     if visibility.is_guess or not visibility.lost:
         return []
     kept = kept_somewhere(visibility.lost, visibility.reads)
-    answers_by_key: defaultdict[str, list[_IndexedRead]] = defaultdict(list)
+    answers_by_key: defaultdict[Hashable, list[_IndexedRead]] = defaultdict(list)
     phases = Phases.of(recording)
     for read in visibility.reads:
         is_in_partition = phases.side_of(read.call.node, read.call.invoked.time) is not None

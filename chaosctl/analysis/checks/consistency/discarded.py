@@ -16,9 +16,10 @@ from chaosctl.analysis.checks.consistency.replicas import read_summary
 from chaosctl.analysis.checks.damage import at_least_one
 from chaosctl.analysis.checks.evidence import event_evidence, operation_evidence, value_text
 from chaosctl.analysis.checks.needs import Reportable, Sent
-from chaosctl.analysis.facts.registers import KeyValue
+from chaosctl.analysis.facts.registers import KeyValue, stored_name
+from chaosctl.analysis.facts.values import hashable
+from chaosctl.analysis.facts.visibility.accesses import accesses_of
 from chaosctl.analysis.verdict.result import CheckResult, passed, violated
-from chaosctl.recording.calls import calls_of
 from chaosctl.recording.event_types.storage import Discarded, Stored
 from chaosctl.recording.events import events_of, incarnation_of, json_key
 from chaosctl.recording.recording import Recording
@@ -54,7 +55,7 @@ def _find_revived_version(recording: Recording) -> CheckResult | None:
     current: dict[_StoredKey, bytes] = {}
     replaced: defaultdict[_StoredKey, set[bytes]] = defaultdict(set)
     for event in events_of(recording, Stored):
-        stored_key = _StoredKey(event.node, incarnation_of(event), str(event.key))
+        stored_key = _StoredKey(event.node, incarnation_of(event), stored_name(event.key))
         version = json_key(event.version)
         if version in replaced[stored_key]:
             why = f"{event.node} reverted to a version of key {event.key} that it had overwritten."
@@ -68,24 +69,24 @@ def _find_revived_version(recording: Recording) -> CheckResult | None:
 
 def _find_revived_write(recording: Recording) -> CheckResult | None:
     """Find a read that began after a write was discarded, and returned it."""
+    reads = accesses_of(recording)[1]
     for event in events_of(recording, Discarded):
         if not event.values:
             continue
         discarded = {_hashable_write(key, value) for key, value in event.values}
-        later_reads = [read for read in calls_of(recording, "read") if read.invoked.time > event.time and read.result]
-        # A successful read has the result [key, value].
-        suspects = [read for read in later_reads if _hashable_write(*read.result) in discarded]
+        later_reads = [read for read in reads if read.call.invoked.time > event.time]
+        suspects = [read for read in later_reads if _hashable_write(read.key, read.answer) in discarded]
         if not suspects:  # A search has to repeat its run to get the messages.
             continue
 
         # If the same write was also sent to another node, that node may rightly have applied it.
         sent_to_others = _writes_sent_to_others(recording, event.node)
         for read in suspects:
-            if _hashable_write(*read.result) not in sent_to_others:
+            if _hashable_write(read.key, read.answer) not in sent_to_others:
                 finding = violated(
                     f"{event.node} had discarded a write, but {read_summary(read)}.",
                     event_evidence(event, "discarded it"),
-                    operation_evidence(read.last, read_summary(read)),
+                    operation_evidence(read.call.last, read_summary(read)),
                 )
                 return at_least_one(finding, "discarded write", "read again")
     return None
@@ -102,4 +103,4 @@ def _writes_sent_to_others(recording: Recording, node: str) -> set[KeyValue]:
 
 
 def _hashable_write(key: object, value: object) -> KeyValue:
-    return str(key), json_key(value)
+    return stored_name(key), hashable(value)

@@ -27,10 +27,11 @@ from chaosctl.analysis.checks.consistency.objects import has_keys
 from chaosctl.analysis.checks.evidence import call_text, count_text, operation_evidence
 from chaosctl.analysis.checks.linearizability.models import KeyValue, Model, Register
 from chaosctl.analysis.checks.needs import CompleteRun, Sent
-from chaosctl.analysis.checks.values import hashable
+from chaosctl.analysis.facts.values import hashable
+from chaosctl.analysis.facts.visibility.accesses import object_calls
 from chaosctl.analysis.verdict.advice import not_applicable, too_few_operations
 from chaosctl.analysis.verdict.result import Anomaly, CheckResult, Damage, passed, violated
-from chaosctl.recording.calls import Call, calls_of
+from chaosctl.recording.calls import Call
 from chaosctl.recording.recording import Recording
 
 READS = ("read", "get")
@@ -316,14 +317,15 @@ class _SessionHistory:
     """
 
     def __init__(self, recording: Recording, model: Model) -> None:
-        calls = [call for call in calls_of(recording) if call.invoked.f in (*READS, *WRITES)]
+        calls = [call for call in object_calls(recording) if call.verb in (*READS, *WRITES)]
         self._info = recording.info
         self._model = model
-        self._keyed = has_keys(calls, model)
+        semantics = recording.info.semantics
+        self._keyed = semantics.is_keyed if semantics and semantics.verbs else has_keys(calls, model)
         self._versions: dict[tuple[Hashable, Hashable], Version | None] = {}
         """The version of each written (key, value), or None if it was written more than once."""
         for number, call in enumerate(calls):
-            if call.invoked.f in WRITES and call.outcome != "fail":  # A read may show even a write that timed out.
+            if call.verb in WRITES and call.outcome != "fail":  # A read may show even a write that timed out.
                 written = self._written_pair(call)
                 self._versions[written] = None if written in self._versions else Version(call.session, number)
 
@@ -336,7 +338,7 @@ class _SessionHistory:
 
     def _access_of(self, call: Call) -> Access | None:
         """Return a successful call with the versions that it wrote or showed, or None if it is ambiguous."""
-        is_write = call.invoked.f in WRITES
+        is_write = call.verb in WRITES
         if is_write:
             key, value = self._written_pair(call)
             versions = [self._versions[key, value]]
@@ -356,7 +358,7 @@ class _SessionHistory:
     def _written_pair(self, write: Call) -> tuple[Hashable, Hashable]:
         """Return the key and the new value of a write, or of a compare-and-set with its [old, new]."""
         key, value = _split_key(write.invoked.value, keyed=self._keyed)
-        return key, value[1] if write.invoked.f == "cas" else value
+        return key, value[1] if write.verb == "cas" else value
 
 
 def _split_key(value: object, *, keyed: bool) -> tuple[Hashable, Any]:

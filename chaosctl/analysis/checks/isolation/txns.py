@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from typing import Any, Literal, TypeGuard
 
 from chaosctl.analysis.checks.evidence import value_text
-from chaosctl.analysis.checks.values import hashable
+from chaosctl.analysis.facts.values import hashable
 from chaosctl.recording.calls import Call, calls_of
 from chaosctl.recording.recording import Recording
 from chaosctl.support.units import END_OF_TIME

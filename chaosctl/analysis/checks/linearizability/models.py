@@ -1,7 +1,7 @@
 """Sequential specifications of the data types that `linearizable` can check.
 
 A model is a deterministic state machine: `apply` returns the next state, or IMPOSSIBLE if the operation cannot have had
-its result in this state. `f` is the name of the operation, as in Jepsen's histories.
+its result in this state. `f` is the verb of the operation, as in Jepsen's histories.
 
     Register().apply(1, "cas", (1, 2))  # 2
     Register().apply(2, "read", 1)      # IMPOSSIBLE
@@ -22,7 +22,7 @@ from copy import copy
 from enum import Enum, auto
 from typing import Any, ClassVar
 
-from chaosctl.analysis.checks.values import hashable
+from chaosctl.analysis.facts.values import hashable
 
 IMPOSSIBLE: Hashable = object()
 """Returned by `Model.apply` if the state contradicts the operation's result."""
@@ -414,7 +414,7 @@ MODELS: dict[str, type[Model]] = {
     "counter": Counter,
     "log": Log,
 }
-"""Models by name, in the order in which `objects.infer_model` tries them."""
+"""Models by name, in the order in which `objects.model_of` tries them."""
 
 
 def _as_text(value: object) -> str:

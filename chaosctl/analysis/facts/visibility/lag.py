@@ -15,7 +15,8 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from chaosctl.analysis.facts.phases import Phases, end_of_run_ns, fault_periods
-from chaosctl.analysis.facts.visibility.accesses import Read, Visibility, Write, hashable_set
+from chaosctl.analysis.facts.values import hashable_set
+from chaosctl.analysis.facts.visibility.accesses import Read, Visibility, Write
 from chaosctl.recording.recording import Recording
 from chaosctl.recording.records import BEFORE_FIRST_ROW
 from chaosctl.support.units import NS_PER_S

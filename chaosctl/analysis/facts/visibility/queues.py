@@ -11,6 +11,7 @@ from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Hashable
 
+from chaosctl.analysis.facts.values import hashable, hashable_set
 from chaosctl.analysis.facts.visibility.accesses import (
     ONLY_KEY,
     Read,
@@ -19,9 +20,6 @@ from chaosctl.analysis.facts.visibility.accesses import (
     acknowledged_before,
     acknowledged_between,
     acknowledged_by_key,
-    hashable,
-    hashable_set,
-    keyed_writes,
 )
 from chaosctl.recording.calls import calls_of, successful_calls
 from chaosctl.recording.recording import Recording
@@ -57,7 +55,11 @@ def compare_logs(recording: Recording) -> Visibility:
     A poll asks for `{key: offset}` and gets `{key: [[offset, message], ...]}`. It may stop early. So it misses only
     the messages that it skips, or all from its offset on if it returns none.
     """
-    writes = keyed_writes(recording, "send")
+    writes = []
+    for call in calls_of(recording, "send"):
+        if call.outcome != "fail":
+            key, message = call.invoked.value
+            writes.append(Write(call, str(key), hashable(message)))  # A poll has its keys in an object, and so as text.
     writes_by_key = acknowledged_by_key(writes)
     offsets = {write: write.call.result for write in writes}  # The answer to a send is the message's offset.
 
@@ -77,7 +79,7 @@ def compare_logs(recording: Recording) -> Visibility:
 
 def _skipped_by_final_polls(reads: list[Read]) -> set[Write]:
     """Return the writes that a node's final poll missed, and no later one returned. Each shows a part of the log."""
-    missed: defaultdict[tuple[str, str], set[Write]] = defaultdict(set)  # By node and key.
+    missed: defaultdict[tuple[str, Hashable], set[Write]] = defaultdict(set)  # By node and key.
     for read in reads:
         if not read.call.invoked.final:
             continue

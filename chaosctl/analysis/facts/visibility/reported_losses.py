@@ -11,12 +11,13 @@ from typing import NamedTuple
 
 from chaosctl.analysis.facts.node_lifetimes import nodes_with_disk_loss
 from chaosctl.analysis.facts.registers import (
-    CanonicalJson,
     KeyValue,
+    ValuesByName,
     discarded_writes,
-    final_values,
+    stored_name,
     with_ancestors,
 )
+from chaosctl.analysis.facts.values import hashable, hashable_set
 from chaosctl.analysis.facts.visibility.accesses import (
     Read,
     Visibility,
@@ -24,29 +25,38 @@ from chaosctl.analysis.facts.visibility.accesses import (
     acknowledged_between,
     acknowledged_by_key,
     count_acknowledged_before,
-    hashable,
-    hashable_set,
     missed_by_final_reads,
 )
 from chaosctl.recording.event_types.storage import Discarded, Replaced, Superseded
-from chaosctl.recording.events import events_of, json_key
+from chaosctl.recording.events import events_of
 from chaosctl.recording.recording import Recording
 from chaosctl.support.units import END_OF_TIME
 
 
 def with_reported_losses(recording: Recording, seen_by_clients: Visibility) -> Visibility:
     """Refine what clients saw with what the nodes report. This may change `unmerged` and `oldest_hidden` of reads."""
-    values_at_end = final_values(recording)
+    values_at_end = final_values(seen_by_clients.reads)
     if replacements := events_of(recording, Replaced):
         return _with_replacements(recording, seen_by_clients, replacements, values_at_end)
     return _with_discards(seen_by_clients, discarded_writes(recording), values_at_end)
+
+
+def final_values(reads: list[Read]) -> ValuesByName:
+    """Return for each key the values that any node returned in a final read."""
+    values: ValuesByName = {}
+    for read in reads:
+        if read.call.invoked.final:
+            values.setdefault(stored_name(read.key), set()).update(hashable_set(read.values))
+    return values
 
 
 def was_discarded(write: Write, event: Discarded) -> bool:
     """Return whether this event lists a write among those that its node dropped, or a later one to the same key."""
     if event.time < write.call.ended_ns:
         return False
-    return write.value in event.numbers or any(str(key) == write.key for key, _value in event.values)
+    return write.value in event.numbers or any(
+        stored_name(key) == stored_name(write.key) for key, _value in event.values
+    )
 
 
 class OlderWinner(NamedTuple):
@@ -66,8 +76,8 @@ def older_winners(recording: Recording, writes: list[Write]) -> list[OlderWinner
     newest_beaten = {write: write for write in writes}  # The last to begin, of a write and all that gave way to it.
     found: dict[tuple[Write, Write], OlderWinner] = {}
     for event in events_of(recording, Superseded):
-        dropped = by_value.get((str(event.key), json_key(event.value)))
-        winner = by_value.get((str(event.key), json_key(event.winner)))
+        dropped = by_value.get((stored_name(event.key), hashable(event.value)))
+        winner = by_value.get((stored_name(event.key), hashable(event.winner)))
         # A script may write a value twice, and the event may then be about the earlier of those writes.
         if dropped is None or winner is None or event.time < dropped.call.invoked.time:
             continue
@@ -79,7 +89,7 @@ def older_winners(recording: Recording, writes: list[Write]) -> list[OlderWinner
 
 
 def _with_replacements(
-    recording: Recording, seen: Visibility, replacements: list[Replaced], values_at_end: dict[str, set[CanonicalJson]]
+    recording: Recording, seen: Visibility, replacements: list[Replaced], values_at_end: ValuesByName
 ) -> Visibility:
     """Count a write as lost if no final value descends from it, and nothing or an older write has taken its place.
 
@@ -109,19 +119,17 @@ def _with_replacements(
 
 def displaced_by_older(recording: Recording, seen: Visibility, keys_read_at_end: Container[str]) -> set[Write]:
     """Return the acknowledged writes that lost against an older one, and those between the two, as a read would."""
-    acknowledged = acknowledged_by_key(write for write in seen.writes if write.key in keys_read_at_end)
+    acknowledged = acknowledged_by_key(write for write in seen.writes if stored_name(write.key) in keys_read_at_end)
     displaced: set[Write] = set()
     for _event, loser, winner in older_winners(recording, seen.writes):
         between = acknowledged_between(acknowledged[loser.key], winner.ack_index, loser.invocation_index)
         displaced.update(write for write in between if write.invocation_index > winner.ack_index)
-        if loser.ack_index < END_OF_TIME and loser.key in keys_read_at_end:
+        if loser.ack_index < END_OF_TIME and stored_name(loser.key) in keys_read_at_end:
             displaced.add(loser)
     return displaced
 
 
-def _with_discards(
-    seen: Visibility, discarded: set[KeyValue], values_at_end: dict[str, set[CanonicalJson]]
-) -> Visibility:
+def _with_discards(seen: Visibility, discarded: set[KeyValue], values_at_end: ValuesByName) -> Visibility:
     """Count a discarded write as lost too, unless a final read shows that another node still has it."""
     gone = {(key, value) for key, value in discarded if value not in values_at_end.get(key, ())}
     if not gone:
@@ -132,25 +140,24 @@ def _with_discards(
 
 def _checkable_writes(seen: Visibility, values: set[KeyValue], keys_read_at_end: Container[str]) -> list[Write]:
     """Return the writes of these values whose loss could show: they were acknowledged, and their key was read."""
-    checkable = [write for write in seen.writes if write.ack_index < END_OF_TIME and write.key in keys_read_at_end]
+    checkable = [
+        write for write in seen.writes if write.ack_index < END_OF_TIME and stored_name(write.key) in keys_read_at_end
+    ]
     return [write for write in checkable if _as_key_value(write) in values]
 
 
-def _values_of_stale_reads(reads: list[Read]) -> dict[str, set[CanonicalJson]]:
+def _values_of_stale_reads(reads: list[Read]) -> ValuesByName:
     """Return for each key the values that a stale read returned or missed."""
-    values: defaultdict[str, set[CanonicalJson]] = defaultdict(set)
+    values: defaultdict[str, set[Hashable]] = defaultdict(set)
     for read in reads:
         if read.missed:
-            values[read.key].update(map(json_key, read.values))
-            values[read.key].update(value for _key, value in map(_as_key_value, read.missed))
+            values[stored_name(read.key)] |= hashable_set(read.values)
+            values[stored_name(read.key)].update(write.value for write in read.missed)
     return values
 
 
 def _as_key_value(write: Write) -> KeyValue:
-    """Return a write as its key and its value in JSON, the form in which we compare it with the nodes' reports."""
-    # `hashable` has left integers and strings as they are, and has already encoded every other value as bytes.
-    value = write.value if isinstance(write.value, bytes) else json_key(write.value)
-    return write.key, value
+    return stored_name(write.key), write.value
 
 
 def _fill_in_unmerged(writes: list[Write], reads: list[Read], replacements: list[Replaced]) -> None:
@@ -166,12 +173,12 @@ def _fill_in_unmerged(writes: list[Write], reads: list[Read], replacements: list
     """
     replacements_by_key, reads_by_key = defaultdict(list), defaultdict(list)
     for event in replacements:
-        replacements_by_key[str(event.key)].append(event)
+        replacements_by_key[stored_name(event.key)].append(event)
     for read in reads:
         reads_by_key[read.key].append(read)
 
     for key, key_writes in acknowledged_by_key(writes).items():
-        ancestors = _ancestor_masks(key_writes, replacements_by_key[key])
+        ancestors = _ancestor_masks(key_writes, replacements_by_key[stored_name(key)])
         for read in reads_by_key[key]:
             read.oldest_hidden = None  # The ancestors of a value are known, so it hides nothing.
             earlier_count = count_acknowledged_before(key_writes, read.call)

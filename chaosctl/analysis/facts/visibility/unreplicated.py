@@ -13,7 +13,8 @@ from dataclasses import replace
 from operator import attrgetter
 
 from chaosctl.analysis.facts.leadership import terms_of
-from chaosctl.analysis.facts.visibility.accesses import Read, Visibility, Write, hashable_set, last_final_reads
+from chaosctl.analysis.facts.values import hashable_set
+from chaosctl.analysis.facts.visibility.accesses import Read, Visibility, Write, last_final_reads
 from chaosctl.recording.recording import Recording
 
 
