@@ -36,7 +36,7 @@ from typer.main import get_command
 
 from chaosctl.analysis.checks import CLASSES, DURABILITY, describe_check
 from chaosctl.analysis.checks.isolation.levels import LEVELS
-from chaosctl.analysis.facts.visibility import COMPARE_BY_WORKLOAD
+from chaosctl.analysis.facts.visibility import compares_reads
 from chaosctl.analysis.metrics import METRICS
 from chaosctl.applications.experiment.trials import TRIALS, MessageTrigger, TrialTable
 from chaosctl.cli.app import COMMANDS, app
@@ -341,7 +341,7 @@ def _pattern_facts(entry: PatternEntry) -> dict[str, str]:
         for role, nodes in pattern.place(all_nodes, {}).items()
     ]
     checks = [_link(name, "checks.md") for name in entry.checks if name != DURABILITY]
-    if COMPARE_BY_WORKLOAD.keys() & entry.workloads:
+    if any(compares_reads(load_workload(name).semantics) for name in entry.workloads):
         checks.append(_link(DURABILITY, "checks.md"))
     elif "broker" in entry.options:
         checks.append(f"{_link(DURABILITY, 'checks.md')} (with Redis)")

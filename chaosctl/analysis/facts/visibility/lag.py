@@ -80,7 +80,7 @@ def overwritten_while_late(
     return late
 
 
-def _returned_by(reads: list[Read]) -> set[tuple[str, object]]:
+def _returned_by(reads: list[Read]) -> set[tuple[object, object]]:
     return {(read.key, value) for read in reads for value in hashable_set(read.values)}
 
 
@@ -106,7 +106,7 @@ def _delays(recording: Recording, visibility: Visibility) -> Iterator[_Delay]:
     if not visibility.reads_whole_keys:
         yield from _delays_of_messages(visibility.reads)
         return
-    reads_by_copy: defaultdict[tuple[str, str], list[Read]] = defaultdict(list)
+    reads_by_copy: defaultdict[tuple[str, object], list[Read]] = defaultdict(list)
     for read in visibility.reads:
         reads_by_copy[read.call.node, read.key].append(read)
     for reads in reads_by_copy.values():

@@ -60,7 +60,7 @@ def _on_most_nodes(visibility: Visibility, node_count: int) -> set[Write]:
     if not visibility.reads_whole_keys:
         return set()
     finals = last_final_reads(visibility.reads)
-    misses_by_key: defaultdict[str, list[set[Write]]] = defaultdict(list)
+    misses_by_key: defaultdict[object, list[set[Write]]] = defaultdict(list)
     for read in finals:
         misses_by_key[read.key].append(set(read.missed))
 
@@ -75,7 +75,7 @@ def _on_most_nodes(visibility: Visibility, node_count: int) -> set[Write]:
 
 
 def _returned_by(reads: list[Read], writes: set[Write]) -> set[Write]:
-    values_by_key: defaultdict[str, set[object]] = defaultdict(set)
+    values_by_key: defaultdict[object, set[object]] = defaultdict(set)
     for read in reads:
         values_by_key[read.key] |= hashable_set(read.values)
     return {write for write in writes - _missed_by(reads) if write.value in values_by_key[write.key]}

@@ -1,0 +1,136 @@
+"""All checks and metrics of a data type give one answer on a history whose truth the test knows.
+
+A model applies each operation at one instant between its request and its response, so its history is linearizable.
+Its twin then forgets everything before the final reads.
+"""
+
+from collections import defaultdict
+from random import Random
+
+import pytest
+
+from chaosctl import Semantics
+from chaosctl.analysis.metrics import measure_all
+from tests.analysis.checks.recording_builder import RecordingBuilder
+
+NODES = ("n1", "n2", "n3")
+OPERATION_COUNT = 80
+FINAL_READ_MS = 15_000
+
+KEYS = (7, "7", 1, True, 1.0, "a", [1, 2])
+"""Python or a conversion to text would take some of them for the same key."""
+
+VALUES = (1, 2, "1", True, 1.0, [1, 2], {"a": [1]})
+"""So few that clients write each of them again."""
+
+VERBS = {"register": ("read", "write", "cas"), "set": ("read", "add", "remove"), "counter": ("read", "add")}
+
+CHECKS_OF_LOSS = {
+    "register": ("durability", "linearizable", "eventual-consistency"),
+    "set": ("durability", "linearizable", "no-lost-update"),
+    "counter": ("durability", "linearizable", "no-lost-update"),
+}
+OTHER_CHECKS = {"register": ("convergence", "cache-reads"), "set": ("convergence",), "counter": ("convergence",)}
+
+
+class Store:
+    """The single copy of all objects. It compares keys and values by their `repr`, which keeps the types apart."""
+
+    def __init__(self, data_type: str, random: Random) -> None:
+        self.data_type = data_type
+        self.random = random
+        self.objects = defaultdict({"register": lambda: None, "set": dict, "counter": int}[data_type])
+
+    def argument(self, verb: str, key: object) -> object:
+        if verb == "read":
+            return None
+        if self.data_type == "counter":
+            return self.random.randint(1, 4)
+        value = self.random.choice(VALUES)
+        return [self.random.choice([self.objects[repr(key)], *VALUES[:1]]), value] if verb == "cas" else value
+
+    def read(self, key: object) -> object:
+        state = self.objects[repr(key)]
+        return self.random.sample(list(state.values()), len(state)) if self.data_type == "set" else state
+
+    def update(self, verb: str, key: object, value: object) -> bool:
+        """Apply an update, and return whether it was allowed."""
+        name = repr(key)
+        match self.data_type, verb:
+            case "register", "write":
+                self.objects[name] = value
+            case "register", "cas":
+                if repr(self.objects[name]) != repr(value[0]):
+                    return False
+                self.objects[name] = value[1]
+            case "set", "add":
+                self.objects[name][repr(value)] = value
+            case "set", "remove":
+                self.objects[name].pop(repr(value), None)
+            case "counter", "add":
+                self.objects[name] += value
+        return True
+
+
+def history(data_type: str, seed: int, *, is_keyed: bool, forgets: bool = False) -> RecordingBuilder:
+    random = Random(seed)
+    verbs = VERBS[data_type]
+    # Each operation may get the name of another verb.
+    names = dict(zip(verbs, random.sample(["get", "put", *verbs], len(verbs)), strict=True))
+    semantics = Semantics(data_type, {name: verb for verb, name in names.items()}, is_keyed)
+    run = RecordingBuilder(workload="mine.py", semantics=semantics)
+    store = Store(data_type, random)
+    keys = KEYS if is_keyed else KEYS[:1]
+
+    def add(verb, key, value, at_ms, outcome="ok", **row):
+        result = store.read(key) if verb == "read" else value
+        row |= {"value": [key, value], "result": [key, result]} if is_keyed else {"value": value, "result": result}
+        run.call(names[verb], at_ms - random.uniform(0, 25), at_ms + random.uniform(0, 25), outcome, **row)
+
+    for number in range(OPERATION_COUNT):
+        verb, key = random.choice(verbs), random.choice(keys)
+        value = store.argument(verb, key)
+        outcome = random.choices(["ok", "fail", "info"], [18, 1, 1])[0]
+        takes_effect = outcome == "ok" or (outcome == "info" and random.random() < 0.5)
+        if takes_effect and not store.update(verb, key, value):
+            outcome = "fail:precondition-failed"
+        add(verb, key, value, 100 + 10 * number, outcome, node=random.choice(NODES))
+
+    last_value = 1000 if data_type == "counter" else "last"
+    store.update(verbs[1], keys[0], last_value)
+    add(verbs[1], keys[0], last_value, 2000)
+    if forgets:
+        store.objects.clear()
+    for key in keys:
+        for node in NODES:
+            add("read", key, None, FINAL_READ_MS, node=node, final=True)
+    return run
+
+
+def measured(run: RecordingBuilder, metric: str) -> float:
+    values = measure_all(run.recording(), ())[metric].values
+    return next(value.value for value in values if value.phase == "all" and not value.side)
+
+
+@pytest.mark.rows(quick={"seed": [0]}, ci={"seed": [1, 2, 3, 4]})
+@pytest.mark.parametrize("seed", range(40))
+@pytest.mark.parametrize("is_keyed", [True, False])
+@pytest.mark.parametrize("data_type", VERBS)
+def test_a_correct_store_passes_everything_and_its_twin_fails_each_check_of_loss(data_type, is_keyed, seed):
+    correct = history(data_type, seed, is_keyed=is_keyed)
+    for check in (*CHECKS_OF_LOSS[data_type], *OTHER_CHECKS[data_type]):
+        assert correct.check(check).result == "pass", check
+    assert measured(correct, "lost-writes") == measured(correct, "stale-reads") == 0
+
+    forgetful = history(data_type, seed, is_keyed=is_keyed, forgets=True)
+    for check in CHECKS_OF_LOSS[data_type]:
+        assert forgetful.check(check).result == "fail", check
+    assert forgetful.check("convergence").result == "pass"
+    assert measured(forgetful, "lost-writes") > 0
+
+
+def test_a_later_write_of_the_same_value_does_not_hide_a_stale_read():
+    run = RecordingBuilder(workload="key-value").then("write", value=[0, 1]).then("write", value=[0, 2])
+    run.then("read", value=[0, None], result=[0, 1]).then("write", value=[0, 1])
+    assert run.check("linearizable").result == "fail"
+    assert measured(run, "stale-reads") == 1
