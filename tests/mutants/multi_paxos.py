@@ -49,20 +49,6 @@ MULTI_PAXOS = (
         check="state-machine-safety",
         schedule="multi-paxos/hole",
     ),
-    # A command that is chosen twice is applied twice.
-    Mutant(
-        pattern="multi-paxos",
-        name="not-idempotent",
-        edits=(
-            Edit(
-                "Machine.apply",
-                old='if command.f != "noop" and not self.is_applied(command.client, command.number):',
-                new='if command.f != "noop":',
-            ),
-        ),
-        check="linearizable",
-        schedule="multi-paxos/submitted-twice",
-    ),
     # A refused leader goes on under a higher ballot, without phase 1.
     Mutant(
         pattern="multi-paxos",

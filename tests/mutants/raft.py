@@ -66,25 +66,6 @@ RAFT = (
         check="log-matching",
         schedule="raft/old-term-suffix",
     ),
-    # A command that is submitted twice is applied twice.
-    Mutant(
-        pattern="raft",
-        name="not-idempotent",
-        edits=(
-            Edit(
-                "Replica.is_pending",
-                old="return any(entry.command == command for entry in self.log[self.commit_index :])",
-                new="return False",
-            ),
-            Edit(
-                "Machine.apply",
-                old='if command.f != "noop" and not self.is_applied(command.client, command.number):',
-                new='if command.f != "noop":',
-            ),
-        ),
-        check="linearizable",
-        schedule="raft/submitted-twice",
-    ),
     # A store answers reads from its own copy, without asking the leader.
     Mutant(
         pattern="raft",

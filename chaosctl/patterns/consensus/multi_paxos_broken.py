@@ -2,6 +2,8 @@
 
 from chaosctl.node.role import Role
 from chaosctl.patterns.consensus.multi_paxos import LEADER, LeasedStore, LogProposer, ProposalsBySlot
+from chaosctl.patterns.consensus.state_machine import Machine, Snapshot
+from chaosctl.patterns.consensus.state_machine_broken import MachineWithoutDeduplication
 from chaosctl.patterns.replication.key_value import Read, ReadOk
 
 
@@ -37,8 +39,18 @@ class UngrantedLease(LogProposer):
         return self.state == LEADER and self.lease.request_count > 0
 
 
+class NotIdempotent(LeasedStore):
+    """Applies a command again if a node has submitted it again. An old write then replaces a newer one."""
+
+    violates = "linearizable"
+
+    def restore(self, snapshot: Snapshot) -> Machine:
+        return MachineWithoutDeduplication(snapshot)
+
+
 BROKEN: dict[str, type[Role]] = {
     "local-reads": ReadsItsCopy,
     "first-slot-only": FirstSlotOnly,
     "ungranted-lease": UngrantedLease,
+    "not-idempotent": NotIdempotent,
 }

@@ -107,13 +107,19 @@ class Siblings(Dotted, frozen=True, tag=True):
         """Return this state with the value in place of all siblings."""
         return self.with_item(actor, value, self.items)
 
+    def delete(self) -> Self:
+        """Return this state without siblings. Its context remains as a tombstone, so a merge brings none back."""
+        return type(self)((), self.context)
+
     def values(self) -> list[Any]:
         """Return the values of all siblings."""
         return [item.value for item in self.items]
 
     def read(self) -> Any:
-        """Return the value, or all siblings if there are several."""
+        """Return the value, all siblings if there are several, or None after a delete."""
         values = self.values()
+        if not values:
+            return None
         return values[0] if len(values) == 1 else {"siblings": values}
 
 

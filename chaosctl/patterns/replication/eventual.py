@@ -50,9 +50,9 @@ from chaosctl.node.shapes import Countdown, Table, Value
 from chaosctl.node.variables import only_in_play
 from chaosctl.patterns.client_cards import confirmed_writes
 from chaosctl.patterns.replication.crdt import Counter, LwwRegister, OrSet, Siblings, Stamp, State, merge_states
-from chaosctl.patterns.replication.key_value import Read, ReadOk, Write, WriteOk
+from chaosctl.patterns.replication.key_value import Delete, DeleteOk, Read, ReadOk, Write, WriteOk
 
-# Messages: clients' for sets and counters, then those of the paper. Read and write are in key_value.py.
+# Messages: clients' for sets and counters, then those of the paper. Read, write and delete are in key_value.py.
 
 
 class Add(Request):
@@ -312,6 +312,24 @@ class Replica(Role["EventualOptions"]):
                 write, LwwRegister(self.next_stamp(latest.timestamp), write.value), WriteOk(), [latest.value]
             )
 
+    async def on_delete(self, delete: Delete) -> None:
+        """Store a tombstone at all replicas. It replaces what this node knows, and so needs a value to replace."""
+        tombstone: State
+        if self.options.conflict == "siblings":
+            siblings = self.known_state(delete, Siblings)
+            replaced = siblings.values()
+            tombstone = siblings.delete()
+        else:
+            latest = self.known_state(delete, LwwRegister)
+            replaced = [] if latest.value is None else [latest.value]
+            # The clock here may be behind that of the writer, and the tombstone must still win.
+            time = max(self.next_stamp(latest.timestamp).time, latest.timestamp.time + MIN_TICK_S)
+            tombstone = LwwRegister(Stamp(time, self.actor), None)
+        if replaced:
+            await self.update(delete, tombstone, DeleteOk(), replaced)
+        elif claim_request(self.store, delete):  # To reject a duplicate would say that the delete had no effect.
+            raise RpcError(ErrorCode.KEY_DOES_NOT_EXIST, "this node knows no value of that key")
+
     async def on_increment(self, increment: Increment) -> None:
         """Add the amount to this actor's sums."""
         counter = self.known_state(increment, Counter)
@@ -480,16 +498,21 @@ class Replica(Role["EventualOptions"]):
             report_loser(self, key, newer[key], self.copies.get(key), state)
         changed = [key for key, state in newer.items() if state != self.copies.get(key)]
         for key in changed:
-            self.copies[key] = newer[key]
-            self.store.put(key, newer[key])
+            self.keep(key, newer[key])
         await self.store.sync("take")
         for key in changed:
             self.record_version(key)
 
+    def keep(self, key: str, state: State) -> None:
+        """Replace the copy here, on disk with the next sync. A tombstone is kept for ever, like any other state."""
+        self.copies[key] = state
+        self.store.put(key, state)
+
     def record_version(self, key: str) -> None:
         """Record the version here, so that chaosctl can tell when replicas are equal."""
-        encoded = msgspec.json.encode(self.copies[key], order="deterministic")
-        self.emit(Stored(key=key.removeprefix("key/"), version=crc32(encoded), value=self.copies[key].read()))
+        if (state := self.copies.get(key)) is not None:
+            encoded = msgspec.json.encode(state, order="deterministic")
+            self.emit(Stored(key=key.removeprefix("key/"), version=crc32(encoded), value=state.read()))
 
     def merge(self, one: State | None, other: State) -> State:
         """Merge `other` into `one`, which may be missing. This is a method so that a broken variant can replace it."""

@@ -1,10 +1,11 @@
 """The messages between clients and every pattern that is a key-value store.
 
 They follow the `lin-kv` protocol of the test tool Maelstrom. A key without a value reads as null. `Write` and `Cas`
-(compare-and-set) change data, so they derive from `Request`, whose duplicates a node filters out.
+(compare-and-set) change data, so they derive from `Request`, whose duplicates a node filters out. `Delete` is our
+addition to that protocol.
 """
 
-from typing import Any
+from typing import Any, ClassVar
 
 from chaosctl.node.challenge import Remedy
 from chaosctl.node.messages import Message, Request
@@ -28,15 +29,33 @@ class ReadOk(Message):
     value: Any
 
 
+class WriteOk(Message):
+    """The value was set."""
+
+
 class Write(Request):
     """A client sets the value of a key."""
 
     key: int | str
     value: Any
 
+    reply_type: ClassVar[type[Message]] = WriteOk
 
-class WriteOk(Message):
-    """The value was set."""
+
+class DeleteOk(Message):
+    """The key has no value now."""
+
+
+class Delete(Write):
+    """A client deletes a key. This is a write of null, which a store keeps and replicates like any other value.
+
+    Such a stored null is called a *tombstone*. Without it, a replica that has missed the delete would seem to have the
+    newer data, and would bring the key back.
+    """
+
+    value: Any = None
+
+    reply_type = DeleteOk
 
 
 class Cas(Request, rename={"from_": "from"}):

@@ -23,7 +23,7 @@ from chaosctl.node.role import MessageT, Role
 from chaosctl.node.shapes import Table
 from chaosctl.node.variables import only_in_play
 from chaosctl.patterns.client_cards import confirmed_writes
-from chaosctl.patterns.replication.key_value import Cas, CasOk, Read, ReadOk, Write, WriteOk
+from chaosctl.patterns.replication.key_value import Cas, CasOk, Delete, Read, ReadOk, Write
 
 
 class SingleOptions(Options, frozen=True):
@@ -61,13 +61,17 @@ class Server(Role[SingleOptions]):
     async def on_write(self, write: Write) -> None:
         """Write, sync, answer."""
         if self.must_forward():
-            await self.reply(write, await self.forward(write, WriteOk))
+            await self.reply(write, await self.forward(write, write.reply_type))
             return
         if not claim_request(self.store, write):
             return  # The network doubled the request. Writing again could undo a later write.
         self.store.put(f"key/{write.key}", write.value)
         await self.store.sync("write")
-        await self.reply(write, WriteOk())
+        await self.reply(write, write.reply_type())
+
+    async def on_delete(self, delete: Delete) -> None:
+        """Write a tombstone."""
+        await self.on_write(delete)
 
     async def on_cas(self, cas: Cas) -> None:
         """Compare and set: write `cas.to` if the value is `cas.from_`.
@@ -110,7 +114,7 @@ class AckBeforeFsync(Server):
             await super().on_write(write)
             return
         self.store.put(f"key/{write.key}", write.value)
-        await self.reply(write, WriteOk())
+        await self.reply(write, write.reply_type())
 
 
 class ReadsUnsynced(Server):

@@ -64,6 +64,7 @@ class Canaries:
 
     Attributes:
         keys: The canary keys with an acknowledged write, oldest first.
+        reserved_keys: Further keys that nobody overwrites, whose writes and reads the workload chooses itself.
         outlook: None until the load begins. Operations from before, such as a preflight, get no canaries.
         used_up_ns: When a write near a change first got no canary because of the limit, or None.
 
@@ -72,6 +73,7 @@ class Canaries:
     def __init__(self, limit: int, new_key: Callable[[], int]) -> None:
         """At most about `limit` keys wait to be read back. `new_key` returns a key that was never used."""
         self.keys: list[int] = []
+        self.reserved_keys: list[int] = []
         self.outlook: FaultOutlook | None = None
         self.used_up_ns: int | None = None
         self._limit = limit
@@ -91,6 +93,11 @@ class Canaries:
 
     def __contains__(self, key: object) -> bool:
         return key in self._all
+
+    def reserve_key(self) -> int:
+        """Return a new key for another purpose, such as a delete. It does not count towards the limit."""
+        self.reserved_keys.append(self._new_key())
+        return self.reserved_keys[-1]
 
     # What has happened.
 

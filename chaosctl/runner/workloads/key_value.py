@@ -1,12 +1,13 @@
-"""The `key-value` workload: reads, writes and compare-and-sets of a few keys, with Maelstrom's lin-kv messages.
+"""The `key-value` workload: reads, writes, compare-and-sets and deletes, with Maelstrom's lin-kv messages.
 
     operation  value           result
     read       [3, null]       [3, 7], or [3, null] if key 3 does not exist
     write      [3, 8]          the same
     cas        [3, [8, 9]]     the same, or a failure unless key 3 holds 8
+    delete     [9, null]       the same, or a failure if the store finds no key 9
 
 A lost write shows only if a client reads its key before the next write. So the writes around a fault go to further
-keys, which nobody overwrites (`canaries.py`).
+keys, which nobody overwrites (`canaries.py`). Deletes have keys of their own too (`deletions.py`).
 """
 
 from itertools import count, cycle, islice
@@ -15,6 +16,7 @@ from typing import Any, ClassVar
 
 from chaosctl.recording.semantics import Semantics
 from chaosctl.runner.workloads.canaries import DEFAULT_LIMIT, Canaries, CanaryLimit
+from chaosctl.runner.workloads.deletions import Deletions
 from chaosctl.runner.workloads.workload import (
     CONDITION_FAILED,
     Body,
@@ -35,7 +37,8 @@ CAS_RACE_SHARE = 0.5
 class KeyValueOptions(WorkloadOptions, frozen=True):
     """What clients do. All other operations are writes."""
 
-    exclusive_shares = ("reads", "cas")
+    exclusive_shares = ("reads", "cas", "deletes")
+    needed_handlers: ClassVar = {"deletes": "on_delete"}
     has_value_size = True
 
     keys: Count = 5
@@ -47,6 +50,9 @@ class KeyValueOptions(WorkloadOptions, frozen=True):
     """Fraction of reads."""
     cas: Share = 0.0
     """Fraction of compare-and-set operations."""
+    deletes: Share = 0.0
+    """Fraction of deletes, at most. Each needs an extra key, which clients write once before, and never again. The run
+    then has the check `no-resurrection`."""
     in_a_row: Count = 1
     """Operations on one key before the next key follows. With a `burst` of as many operations, they conflict."""
     writes_first: bool = False
@@ -56,22 +62,22 @@ class KeyValueOptions(WorkloadOptions, frozen=True):
 
     def shares(self) -> dict[str, float]:
         """Return the highest share of each operation: a cas of an unknown key becomes a write."""
-        return {"read": self.reads, "cas": self.cas, "write": 1 - self.reads}
+        return {"read": self.reads, "cas": self.cas, "delete": self.deletes, "write": 1 - self.reads}
 
 
 class KeyValueWorkload(Workload):
     """Clients read and write a few keys. Each written value is new, so a read shows which write it saw.
 
-    Values are `[key, value]`. A cas has `[key, [from, to]]`.
+    Values are `[key, value]`. A cas has `[key, [from, to]]`, and a delete has `[key, null]`.
 
     At the end, clients read every key through every node.
     """
 
     Options = KeyValueOptions
     options: KeyValueOptions
-    operations = ("read", "write", "cas")
+    operations = ("read", "write", "cas", "delete")
     semantics = Semantics.with_usual_names("register")
-    refusals: ClassVar[Refusals] = {"cas": CONDITION_FAILED}
+    refusals: ClassVar[Refusals] = {"cas": CONDITION_FAILED, "delete": ("key-does-not-exist",)}
     key_field = 0
     read_only = frozenset({"read"})
     swarm: ClassVar = {
@@ -95,15 +101,26 @@ class KeyValueWorkload(Workload):
         # Probes take turns on many keys, so that they do not conflict. With `canaries = 0`, no further key may exist.
         self._probe_keys = cycle(islice(unused_keys, self.options.canaries) if self.options.canaries else self._keys)
         self._probed_key: Key | None = None  # The key of the last probe that succeeded, which a cas can go on from.
+        deletes, reads, cas = self.options.deletes, self.options.reads, self.options.cas
+        self._deletions = Deletions(
+            share_of_writes=deletes / max(deletes, 1 - reads - cas) if deletes else 0,
+            new_key=self.canaries.reserve_key,
+            write_of=lambda key: Invocation("write", [key, next(self._next_value)]),
+            delete_of=lambda key: Invocation("delete", [key, None]),
+        )
 
     def next(self, client: int, random: Random) -> Invocation | None:
-        """Return a read, a write of a new value, or a cas from the value that was last seen."""
+        """Return a read, a write of a new value, a delete, or a cas from the value that was last seen."""
         operation = self._on_files_keys(random)
         key, value = operation.value
         match operation.f:
             case "read":
+                if (deleted := self._deletions.key_for_read(random, self.options.deletes)) is not None:
+                    return Invocation("read", [deleted, None])
                 canary = self.canaries.key_for_read()
             case "write":
+                if replacement := self._deletions.in_place_of_write(random):
+                    return replacement
                 canary = self.canaries.key_for_write(is_fault_due=self.is_holding)
             case _:
                 canary = None
@@ -137,17 +154,19 @@ class KeyValueWorkload(Workload):
         return [self._on_files_keys(random) for _ in range(count)]
 
     def last_writes(self, count: int, random: Random) -> list[Invocation]:
-        """Return writes to canary keys, or to the file's keys if there are no canaries."""
+        """Return writes to canary keys, or to the file's keys if there are no canaries. Any deletes come first."""
         keys = self.canaries.keys_for_last_writes(count) or random.choices(self._keys, k=count)
-        return [Invocation("write", [key, next(self._next_value)]) for key in keys]
+        writes = [Invocation("write", [key, next(self._next_value)]) for key in keys]
+        return [*self._deletions.before_crash(count, random), *writes]
 
     def writes_to_one_side(self, count: int, random: Random) -> list[Invocation]:
         keys = (self._keys[-1 - number % len(self._keys)] for number in range(count))
         return [Invocation("write", [key, next(self._next_value)]) for key in keys]
 
     def read_back(self) -> list[Invocation]:
-        """Return a read of each canary key that was newly written, through every node."""
-        keys = self.canaries.take_unread() if self.options.canaries else self._keys
+        """Return a read of each newly written canary key and of each newly deleted key, through every node."""
+        written = self.canaries.take_unread() if self.options.canaries else self._keys
+        keys = [*written, *self._deletions.take_unread()]
         return [Invocation("read", [key, None], node=node) for key in keys for node in self.nodes]
 
     def keys_of(self, invocation: Invocation) -> list[Key]:
@@ -156,7 +175,7 @@ class KeyValueWorkload(Workload):
     def probe_key(self, kind: str, key: Key) -> Invocation | None:
         if kind == "read":
             return Invocation("read", [key, None])
-        if key in self.canaries:
+        if kind == "delete" or key in self.canaries or key in self._deletions:
             return None
         if kind == "write":
             return Invocation("write", [key, next(self._next_value)])
@@ -164,49 +183,66 @@ class KeyValueWorkload(Workload):
         return None if old_value is None else Invocation("cas", [key, [old_value, next(self._next_value)]])
 
     def write_shares(self) -> dict[str, float]:
-        return {"write": 1 - self.options.reads - self.options.cas, "cas": self.options.cas}
+        others = {"cas": self.options.cas, "delete": self.options.deletes}
+        return {"write": 1 - self.options.reads - sum(others.values()), **others}
 
     def probe_write(self, f: str, random: Random) -> Invocation | None:
-        """Return a write to a key of its own, or a cas of such a key. A cas has to wait for a write that succeeds."""
+        """Return a write to a key of its own, or a cas or delete of such a key. These wait for a write to succeed."""
+        if f == "delete":
+            return self._deletions.delete_or_supply(random)
         if f == "cas" and self._probed_key is not None and (cas := self.probe_key("cas", self._probed_key)):
             return cas
         return Invocation("write", [next(self._probe_keys), next(self._next_value)])
 
     def observe(self, invocation: Invocation, outcome: Outcome) -> Invocation | None:
-        """Note which key the next cas probe can use. After a rejection, we no longer know its value."""
-        if invocation.steady and invocation.f != "read":
+        """Note which keys a delete or the next cas probe can use. After a rejection, we no longer know the value."""
+        if invocation.f == "read":
+            return None
+        key, _value = invocation.value
+        if key in self._deletions:
+            self._deletions.saw_outcome(key, outcome)
+        elif invocation.steady:
             if outcome.type == "ok":
-                self._probed_key = invocation.value[0]
+                self._probed_key = key
             elif outcome.error and outcome.error[0] in CONDITION_FAILED:
                 self._probed_key = None
         return None
+
+    def saw_fault(self, *, is_start: bool) -> None:
+        super().saw_fault(is_start=is_start)
+        self._deletions.saw_change()
 
     def small_script(self) -> list[Invocation]:
         """Return operations on one key. A second read comes early, because it can show that an old value returns."""
         read = Invocation("read", [0, None])
         first, second, third = (Invocation("write", [0, value]) for value in (1, 2, 3))
         rivals = (Invocation("cas", [0, [1, value]]) for value in (4, 5))
+        if self.options.deletes:
+            return self.spread(first, read, Invocation("delete", [0, None]), read, read, read)
         return self.spread(first, read, second, read, read, read, third, *rivals)
 
     def scripted(self, f: str, value: Any) -> Invocation:
-        """Return a read of `value = KEY`, a write of `[KEY, VALUE]`, a cas of `[KEY, [FROM, TO]]`."""
+        """Return a read or delete of `value = KEY`, a write of `[KEY, VALUE]`, a cas of `[KEY, [FROM, TO]]`."""
         match f, value:
             case "read", int() | str():
+                return Invocation(f, [value, None])
+            case "delete", int() | str():
+                self._scripted_keys.append(value)
                 return Invocation(f, [value, None])
             case ("write", [int() | str(), _]) | ("cas", [int() | str(), [_, _]]):
                 self._scripted_keys.append(value[0])
                 return Invocation(f, value)
-        expected_value = {"read": "a key", "write": "[key, value]", "cas": "[key, [from, to]]"}
+        expected_value = {"read": "a key", "delete": "a key", "write": "[key, value]", "cas": "[key, [from, to]]"}
         raise ValueError(f"a {f} takes {expected_value[f]}")
 
     def script_value(self, f: str, value: Any) -> Any:
-        return value[0] if f == "read" else value
+        return value[0] if f in ("read", "delete") else value
 
     def request(self, invocation: Invocation) -> Body:
         key, value = invocation.value
         match invocation.f:
-            case "read":
-                return {"type": "read", "key": key}
+            case "read" | "delete":
+                return {"type": invocation.f, "key": key}
             case "write":
                 return {"type": "write", "key": key, "value": value}
             case _:
@@ -219,7 +255,9 @@ class KeyValueWorkload(Workload):
         if invocation.f == "read":
             self._last_seen[key] = reply["value"]
             return Outcome("ok", [key, reply["value"]])
-        if invocation.f == "write":
+        if invocation.f == "delete":
+            self._last_seen[key] = None
+        elif invocation.f == "write":
             self._awaits_first_write = False
             self._last_seen[key] = value
         else:
@@ -236,7 +274,8 @@ class KeyValueWorkload(Workload):
         return Outcome("ok", [key, None])
 
     def final(self) -> list[Invocation]:
-        keys = dict.fromkeys([*self._keys, *self._scripted_keys, *self.canaries.for_final_reads()])
+        extra_keys = [*self.canaries.for_final_reads(), *self._deletions.for_final_reads()]
+        keys = dict.fromkeys([*self._keys, *self._scripted_keys, *extra_keys])
         return [Invocation("read", [key, None], node=node, final=True) for node in self.nodes for key in keys]
 
     def _next_key(self, random: Random) -> int:

@@ -7,6 +7,7 @@ order of the updates does not matter, so all nodes must end with the same result
 after the load has ended and the nodes have had `settle` seconds to exchange their updates.
 """
 
+from functools import partial
 from itertools import count
 from math import ceil, sqrt
 from random import Random
@@ -16,11 +17,13 @@ import msgspec
 
 from chaosctl.recording.semantics import Semantics
 from chaosctl.runner.workloads import workload
+from chaosctl.runner.workloads.deletions import Deletions
 from chaosctl.runner.workloads.workload import (
     MAX_QUOTED_CHARS,
     Body,
     Invocation,
     Outcome,
+    Refusals,
     Share,
     Workload,
     WorkloadOptions,
@@ -83,6 +86,20 @@ class CommutativeOptions(WorkloadOptions, frozen=True):
         return {"read": self.reads, "add": 1 - self.reads, "broadcast": 1 - self.reads}
 
 
+class GSetOptions(CommutativeOptions, frozen=True):
+    """What clients do. All other operations are adds."""
+
+    exclusive_shares = ("reads", "removes")
+    needed_handlers: ClassVar = {"removes": "on_remove"}
+
+    removes: Share = 0.0
+    """Fraction of removes, at most. Clients remove an element once, after its add was acknowledged. The run then has
+    the check `no-resurrection`."""
+
+    def shares(self) -> dict[str, float]:
+        return super().shares() | {"remove": self.removes}
+
+
 class BroadcastOptions(CommutativeOptions, frozen=True):
     """What clients do, and which nodes are neighbours."""
 
@@ -95,7 +112,7 @@ class Commutative(Workload):
 
     Options: ClassVar[type[workload.WorkloadOptions]] = CommutativeOptions
     options: CommutativeOptions
-    operations = ("read", "add")
+    operations: ClassVar[tuple[str, ...]] = ("read", "add")
     read_only = frozenset({"read"})
     settle = 10.0
     """Seconds without requests before the final reads. This is Maelstrom's default."""
@@ -139,7 +156,7 @@ class Commutative(Workload):
         if f == "read" and value is not None:
             raise ValueError("a read takes no value")
         if f != "read" and value is None:
-            raise ValueError(f"{f} takes the value to add")
+            raise ValueError(f"{f} takes the value to {'remove' if f == 'remove' else 'add'}")
         return Invocation(f, value)
 
     def request(self, invocation: Invocation) -> Body:
@@ -167,9 +184,48 @@ class Commutative(Workload):
 
 
 class GSet(Commutative):
-    """Clients `add` each element once, and `read` the whole set."""
+    """Clients `add` each element once, and `read` the whole set. With the option `removes`, they `remove` some."""
 
+    Options = GSetOptions
+    options: GSetOptions
+    operations = ("read", "add", "remove")
+    refusals: ClassVar[Refusals] = {"remove": ("key-does-not-exist",)}
     semantics = Semantics.with_usual_names("set", is_keyed=False)
+
+    def __post_init__(self) -> None:
+        super().__post_init__()
+        removes = self.options.removes
+        self._deletions = Deletions(
+            share_of_writes=removes / max(removes, 1 - self.options.reads) if removes else 0,
+            new_key=self._next_element.__next__,
+            write_of=partial(Invocation, "add"),
+            delete_of=partial(Invocation, "remove"),
+        )
+
+    def next(self, client: int, random: Random) -> Invocation | None:
+        if random.random() < self.options.reads:
+            return Invocation("read")
+        return self._deletions.in_place_of_write(random) or Invocation("add", self.next_update(random))
+
+    def write_shares(self) -> dict[str, float]:
+        return {"add": 1 - self.options.reads - self.options.removes, "remove": self.options.removes}
+
+    def probe_write(self, f: str, random: Random) -> Invocation | None:
+        return self._deletions.delete_or_supply(random) if f == "remove" else super().probe_write(f, random)
+
+    def last_writes(self, count: int, random: Random) -> list[Invocation]:
+        return [*self._deletions.before_crash(count, random), *super().last_writes(count, random)]
+
+    def observe(self, invocation: Invocation, outcome: Outcome) -> Invocation | None:
+        if invocation.value in self._deletions:
+            self._deletions.saw_outcome(invocation.value, outcome)
+        return None
+
+    def small_script(self) -> list[Invocation]:
+        if not self.options.removes:
+            return super().small_script()
+        read = Invocation("read")
+        return self.spread(Invocation("add", 1), read, Invocation("remove", 1), read)
 
 
 class Broadcast(Commutative):

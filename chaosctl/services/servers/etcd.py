@@ -110,6 +110,10 @@ class Etcd(System):
     def write(self, client: HTTPConnection, key: object, value: object) -> None:
         self._post(client, "kv/put", key=_encode(key), value=_encode(value))
 
+    def delete(self, client: HTTPConnection, key: object) -> None:
+        if "deleted" not in self._post(client, "kv/deleterange", key=_encode(key)):
+            raise Rejected("there is no such key", ErrorCode.KEY_DOES_NOT_EXIST)
+
     def cas(self, client: HTTPConnection, key: object, old: object, new: object) -> None:
         is_old = {"key": _encode(key), "target": "VALUE", "value": _encode(old)}
         self._transact(client, is_old, {"requestPut": {"key": _encode(key), "value": _encode(new)}})

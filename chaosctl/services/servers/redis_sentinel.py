@@ -11,6 +11,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar, Literal
 
+from chaosctl.node.messages import ErrorCode
 from chaosctl.node.pattern import LossEvent
 from chaosctl.services.network.addresses import Address, split_address
 from chaosctl.services.servers.queries import RedisQuery
@@ -182,8 +183,16 @@ class RedisSentinel(System):
     def add(self, client: "_SentinelClient", element: int) -> None:
         client.execute("sadd", SET_KEY, element)
 
+    def remove(self, client: "_SentinelClient", element: int) -> None:
+        if not client.execute("srem", SET_KEY, element):
+            raise Rejected("there is no such element", ErrorCode.KEY_DOES_NOT_EXIST)
+
     def write(self, client: "_SentinelClient", key: int | str, value: int | str) -> None:
         client.execute("set", key, value)
+
+    def delete(self, client: "_SentinelClient", key: int | str) -> None:
+        if not client.execute("delete", key):
+            raise Rejected("there is no such key", ErrorCode.KEY_DOES_NOT_EXIST)
 
     def query(self, client: "_SentinelClient", query: RedisQuery) -> list[object]:
         return query.run(partial(client.execute, "execute_command"))

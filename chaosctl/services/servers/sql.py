@@ -79,6 +79,16 @@ class SqlSystem(System):
         """Add an element to the set."""
         self._transact(client, lambda cursor: cursor.execute("INSERT INTO elements VALUES (%s)", (element,)))
 
+    def remove(self, client: DbConnection, element: int) -> None:
+        """Remove an element from the set. Raises Rejected if this node finds no such row."""
+
+        def delete_row(cursor: Cursor) -> int:
+            cursor.execute("DELETE FROM elements WHERE element = %s", (element,))
+            return int(cursor.rowcount)
+
+        if not self._transact(client, delete_row):
+            raise Rejected("there is no such element", ErrorCode.KEY_DOES_NOT_EXIST)
+
     def read(self, client: DbConnection) -> list[int]:
         """Return all elements of the set."""
         return self._transact(client, _read_elements)

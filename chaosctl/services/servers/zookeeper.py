@@ -162,3 +162,11 @@ class ZooKeeper(System):
                 sessions.writes.create_async(f"/{key}", data).get(timeout=self.timeout)
             except NodeExistsError as error:
                 raise Rejected("another client has just created the key", ErrorCode.TXN_CONFLICT) from error
+
+    def delete(self, sessions: Sessions, key: object) -> None:
+        from kazoo.exceptions import NoNodeError  # noqa: PLC0415
+
+        try:
+            sessions.writes.delete_async(f"/{key}").get(timeout=self.timeout)
+        except NoNodeError as error:
+            raise Rejected("there is no such key", ErrorCode.KEY_DOES_NOT_EXIST) from error

@@ -320,7 +320,7 @@ def test_a_missing_key_reads_as_null():
 
 @pytest.mark.parametrize(("kind", "empty"), [(GCounter, 0), (GSet, [])])
 def test_a_missing_counter_or_set_reads_as_empty(kind, empty):
-    workload = kind(CommutativeOptions(), NODES, {})
+    workload = kind(kind.Options(), NODES, {})
     assert outcome_of(workload, Invocation("read"), {"type": "error", "code": 20}) == Outcome("ok", empty)
 
 
