@@ -75,12 +75,7 @@ class RecordsPreflight(WorkloadPreflight):
 
     async def _shows_effect(self, change: Invocation) -> bool:
         """Trust the redirect of a create, because only then do we get its ID. The read of the next one must find it."""
-        match change.f:
-            case "create":
-                return True
-            case "update":
-                return await self._wait_for_value(*change.value)
-        return await super()._shows_effect(change)
+        return change.f == "create" or await super()._shows_effect(change)
 
     def _at_last_node(self, invocation: Invocation) -> Invocation:
         return replace(invocation, node=self._last_node)

@@ -94,6 +94,27 @@ def test_a_set_with_pages_loses_nothing(on_processes):
     assert ends_as(run.finished.verdict, "pass"), run.why
 
 
+STORE = {
+    "write": 'post = "/notes/{key}", body = { text = "{value}" }',
+    "read": SOFT["read"],
+    "delete": 'delete = "/notes/{key}"',
+}
+SET = {
+    "add": 'post = "/notes/{element}", body = { text = "{element}" }',
+    "read": OPERATIONS["list"],
+    "remove": 'delete = "/notes/{element}"',
+}
+
+
+@pytest.mark.conformance
+@pytest.mark.parametrize("operations", [STORE, SET], ids=["store", "set"])
+@pytest.mark.parametrize(("words", "result"), [("soft form", "pass"), ("forgets-deletes", "fail")])
+def test_a_store_or_set_must_keep_its_deletes(on_processes, operations, words, result):
+    verdict = on_processes(experiment(words, {}, operations=operations)).finished.verdict
+    assert ends_as(verdict, result)
+    assert {each.name: each.result for each in verdict.checks}["no-resurrection"] == result
+
+
 @pytest.mark.conformance
 def test_a_script_names_records_by_their_first_value(on_processes):
     steps = [("create", 1), ("update", [1, 2]), ("read", 1), ("delete", 1), ("read", 1)]

@@ -85,3 +85,36 @@ def test_what_would_give_a_wrong_verdict_is_an_error(operations, keys, place):
 
 def test_a_script_may_repeat_a_write_with_retries():
     assert len(loaded(ALL, script(("create", 1), ("create", 1))).workload.script) == 2
+
+
+STORE = (READ, 'write = { put = "/{key}", body = "{value}" }')
+CAS = 'cas = { post = "/{key}/{from}/{to}" }'
+SET = ('read = { get = "/" }', 'add = { put = "/{element}" }', 'remove = { delete = "/{element}" }')
+
+
+@pytest.mark.parametrize(
+    ("operations", "options", "shares"),
+    [
+        ((*STORE, DELETE), "", {"deletes": 0.1}),
+        ((*STORE, DELETE, CAS), "", {"deletes": 0.1, "cas": 0.2}),
+        ((*STORE, DELETE, CAS), 'reads = "85%"', {"deletes": 0.05, "cas": 0.1}),
+        ((*STORE, DELETE, CAS), "deletes = 0.4", {"cas": 0.1}),
+        (SET, "", {"removes": 0.1}),
+    ],
+)
+def test_a_store_or_set_that_can_delete_is_tested_for_it(operations, options, shares):
+    plan = make_plan(loaded(operations, f"workload.options = {{ {options} }}"), seed=1)
+    assert {name: getattr(plan.workload.options, name) for name in shares} == shares
+    assert "no-resurrection" in plan.subject.check_names
+
+
+@pytest.mark.parametrize(
+    ("operations", "keys", "place"),
+    [
+        (STORE, "workload.options.deletes = 0.1", "operations"),
+        (('read = { get = "/", next = "next" }', *SET[1:]), "", "operations.read.next"),
+    ],
+)
+def test_deletes_need_their_request_and_whole_reads(operations, keys, place):
+    with pytest.raises(BadInput, match=f"{place}: "):
+        loaded(operations, keys)
