@@ -31,7 +31,7 @@ def table_of(run: StoredRun) -> ValueTable | None:
     phases = [ALL]
     if Phases.of(run.recording).faults:
         phases = [phase for phase in (BEFORE, FAULTS, ALL) if phase == ALL or overall_value(run, "availability", phase)]
-    names = [*METRICS_BY_PHASE, "downtime", "dropped-requests"]
+    names = [*METRICS_BY_PHASE, "downtime", "dropped-requests", "lease-overrun"]
     names += [*run.recording.info.contract.cost_metrics, *run.experiment.highlight]
     rows = []
     for name in dict.fromkeys(names):
@@ -39,6 +39,7 @@ def table_of(run: StoredRun) -> ValueTable | None:
         if set(cells) - {"", NO_VALUE}:
             rows.append([printable(name), *cells])
     words = {"downtime": _meaning_of_downtime(run.recording), "dropped-requests": "cut off in flight by SIGTERM"}
+    words["lease-overrun"] = "lock refused after its lease"
     words |= run.recording.info.contract.cost_metrics
     if "failover-time" in names and not is_failover_time_from_fault(run.recording):
         words["failover-time"] = "longest time without a leader"

@@ -8,14 +8,17 @@ its name. Otherwise one timeout could block the rest of the run.
 
 Even that is not always enough. A delayed acquire may arrive after its own release, and take the lock for an owner that
 no client tracks any more. So after a fault, `read_back` can release the unanswered acquires once more.
+
+With a `lease`, the runner also makes the holder *abandon* the lock, which then only its lease can free (`leases.py`).
 """
 
 from collections import Counter, defaultdict, deque
+from collections.abc import MutableSequence
 from itertools import chain
 from random import Random
 from typing import Any, ClassVar
 
-from chaosctl.analysis.checks.data_types.locks import NOT_HOLDER_ERRORS
+from chaosctl.analysis.facts.locks import NOT_HOLDER_ERRORS
 from chaosctl.node.pattern import Duration
 from chaosctl.recording.semantics import Semantics
 from chaosctl.runner.workloads.workload import (
@@ -27,22 +30,28 @@ from chaosctl.runner.workloads.workload import (
     Workload,
     WorkloadOptions,
 )
+from chaosctl.support.units import NS_PER_MS
 
 MAX_UNANSWERED_OWNERS = 1_200
 """Bounds the unanswered acquires that `read_back` releases again. A default fault may last 40 s, at 30 per second."""
+
+HOLD_BEFORE_FAULT_NS = 300 * NS_PER_MS
+"""With a lease, clients release nothing for this long before a timed fault, so that there is a lock to abandon."""
 
 
 class LockOptions(WorkloadOptions, frozen=True):
     """What the lock promises."""
 
     lease: Duration = 0.0
-    """After this time, the service may give the lock to another owner. 0: only after a release."""
+    """After this time, the service must give the lock to another owner. Clients test that by abandoning locks, if the
+    lease is no longer than `recovery_timeout`. 0: only a release frees the lock."""
 
 
 class LockWorkload(Workload):
     """Clients `acquire` a lock and `release` it with their next operation. Each acquire has a new owner.
 
-    The response may contain a fencing token.
+    The response may contain a fencing token. With a `lease`, a client abandons the lock that it holds when a node
+    crashes, pauses or runs an action, and one more after the load. The others request that lock until they get it.
     """
 
     Options = LockOptions
@@ -60,6 +69,17 @@ class LockWorkload(Workload):
         self._possible_holders: defaultdict[str, list[str]] = defaultdict(list)  # Owners, by the name of their client.
         self._unanswered_owners: deque[str] = deque(maxlen=MAX_UNANSWERED_OWNERS)
 
+        self.may_abandon = False
+        self.abandoned_owner: str | None = None
+        self._holder: str | None = None  # The owner of the last grant, until a release may have reached the lock.
+        self.active_fault_count = 0
+        self._hold_end_ns = 0
+        # An unanswered acquire would excuse an overrun until it is released after all faults have ended. So those
+        # since the last such moment are released once more at the next one.
+        self._delayed_owners: deque[str] = deque(maxlen=MAX_UNANSWERED_OWNERS)
+        self._owners_to_release_again: deque[str] = deque(maxlen=MAX_UNANSWERED_OWNERS)
+        self._follow_up_owner: str | None = None
+
     def next(self, client: int, random: Random) -> Invocation | None:
         """Return a release of what the client holds or may hold, or else an acquire.
 
@@ -67,10 +87,9 @@ class LockWorkload(Workload):
         held.
         """
         name = f"c{client + 1}"
-        if self._possible_holders[name] and not self.is_holding:
+        if self._possible_holders[name] and self._may_release(self._possible_holders[name][0]):
             return _release(self._possible_holders[name].pop(0))
-        self._acquire_counts[client] += 1
-        return Invocation("acquire", {"owner": f"{name}-{self._acquire_counts[client]}"})
+        return self._acquire(client)
 
     def race(self, count: int, random: Random) -> list[Invocation]:
         """Return acquires to send at the same moment.
@@ -84,7 +103,7 @@ class LockWorkload(Workload):
     def read_back(self) -> list[Invocation]:
         """Return releases, so that the lock is free again after a fault."""
         releases = self._release_all()
-        if releases:
+        if releases or self.may_abandon:  # With a lease, `follow_up` releases the unanswered acquires.
             return releases
         # No holder is known, but an unanswered acquire may have arrived after its own release.
         return [_release(owner) for owner in reversed(self._unanswered_owners)]
@@ -111,17 +130,95 @@ class LockWorkload(Workload):
     def observe(self, invocation: Invocation, outcome: Outcome) -> None:
         """Note who may hold the lock. An acquire without an answer may have succeeded, and must be released too."""
         owner = invocation.value["owner"]
-        client_name = owner.partition("-")[0]
+        client_name = _client_name(owner)
         self._possible_holders[client_name] = [other for other in self._possible_holders[client_name] if other != owner]
         if invocation.f == "acquire" and outcome.type == "info":
             self._unanswered_owners.append(owner)
         if _may_hold_after(invocation, outcome):
             self._possible_holders[client_name].append(owner)
+        if owner == self._follow_up_owner:
+            self._follow_up_owner = None
+        if self.may_abandon:
+            self._track_lease(invocation, outcome)
 
     def final(self) -> list[Invocation]:
         """Release the lock for every possible holder, because the service may outlive the run."""
+        self.stop_abandoning()
         owners = chain.from_iterable(self._possible_holders.values())
         return [Invocation("release", {"owner": owner}, final=True) for owner in owners]
+
+    # Abandoning the lock.
+
+    def abandon(self) -> bool:
+        """Let the holder never release the lock. Return whether there was a holder."""
+        owner = self._holder
+        # An owner that is no possible holder has its release in flight, or has abandoned the lock already.
+        if not (self.may_abandon and owner and owner in self._possible_holders[_client_name(owner)]):
+            return False
+        self._possible_holders[_client_name(owner)].remove(owner)
+        self.abandoned_owner = owner
+        return True
+
+    def stop_abandoning(self) -> None:
+        """Let the abandoned lock be released after all, and abandon no other."""
+        if owner := self.abandoned_owner:
+            self._possible_holders[_client_name(owner)].append(owner)
+        self.abandoned_owner = None
+        self.may_abandon = False
+
+    def probes_for_lock(self, count: int) -> list[Invocation]:
+        """Return up to `count` operations: releases for the owners that may be in the way, and one acquire."""
+        releases: list[Invocation] = []
+        for owners in (*self._possible_holders.values(), self._owners_to_release_again):
+            while owners and len(releases) < count - 1:
+                releases.append(_release(owners.pop()))
+        return [*releases, self._acquire(0)]
+
+    def release_unanswered_again(self) -> None:
+        """Note that no fault can delay an earlier acquire any longer."""
+        self._owners_to_release_again += self._delayed_owners
+        self._delayed_owners.clear()
+
+    def follow_up(self, invocation: Invocation, node: str) -> Invocation | None:
+        """Return a release that the load leaves out. Only one is in flight at a time, so that they add no overload."""
+        if self._follow_up_owner:
+            return None
+        waiting: list[MutableSequence[str]] = [self._owners_to_release_again]
+        if self.abandoned_owner:
+            waiting += self._possible_holders.values()
+        self._follow_up_owner = next((owners.pop() for owners in waiting if owners), None)
+        return _release(self._follow_up_owner) if self._follow_up_owner else None
+
+    def _track_lease(self, invocation: Invocation, outcome: Outcome) -> None:
+        owner = invocation.value["owner"]
+        if invocation.f == "release":
+            has_reached_lock = outcome.type != "fail" or not _may_hold_after(invocation, outcome)
+            if owner == self._holder and has_reached_lock:
+                self._holder = None
+        elif outcome.type == "ok":
+            self._holder = owner
+            self.abandoned_owner = None
+        elif outcome.type == "info":
+            self._delayed_owners.append(owner)
+
+    def _may_release(self, owner: str) -> bool:
+        # While the lock is abandoned, the load only acquires, because its refusals measure the overrun.
+        if self.is_holding or self.abandoned_owner:
+            return False
+        return not (owner == self._holder and self._is_fault_due())
+
+    def _is_fault_due(self) -> bool:
+        outlook = self.canaries.outlook
+        if not self.may_abandon or outlook is None or self.active_fault_count:
+            return False
+        now_ns = outlook.now_ns()
+        if outlook.next_change_ns() - now_ns <= HOLD_BEFORE_FAULT_NS:
+            self._hold_end_ns = outlook.next_change_ns() + HOLD_BEFORE_FAULT_NS  # The fault's timer may be late.
+        return now_ns < self._hold_end_ns
+
+    def _acquire(self, client: int) -> Invocation:
+        self._acquire_counts[client] += 1
+        return Invocation("acquire", {"owner": f"c{client + 1}-{self._acquire_counts[client]}"})
 
     def _release_all(self) -> list[Invocation]:
         owners = list(chain.from_iterable(self._possible_holders.values()))
@@ -129,6 +226,10 @@ class LockWorkload(Workload):
         # leaves the lock possibly held, `observe` adds its owner again.
         self._possible_holders.clear()
         return [_release(owner) for owner in owners]
+
+
+def _client_name(owner: str) -> str:
+    return owner.partition("-")[0]
 
 
 def _release(owner: str) -> Invocation:

@@ -5,6 +5,7 @@
 
 import pytest
 
+from chaosctl.analysis.metrics import measure
 from tests.analysis.checks.recording_builder import RecordingBuilder
 
 REFUSED = "fail:precondition-failed"
@@ -129,3 +130,64 @@ def test_a_request_without_an_answer_takes_the_lock_only_once(refusals_ms, verdi
     for begin_ms in refusals_ms:
         run.call("acquire", begin_ms, begin_ms + 5, REFUSED, value={"owner": f"z{begin_ms}"}, refused=True)
     assert run.check("free-lock-granted").result == verdict
+
+
+def leased(text: str, *refusals_ms: int) -> RecordingBuilder:
+    """Return a history with a lease of 1 s, and an acquire that is refused at each of these times."""
+    run = parse_lock_history(text, lease=1.0)
+    for number, begin_ms in enumerate(refusals_ms):
+        run.call("acquire", begin_ms, begin_ms + 5, REFUSED, value={"owner": f"z{number}"}, refused=True)
+    return run
+
+
+def overrun_ms(run: RecordingBuilder) -> int | None:
+    value = measure(run.recording(), ["lease-overrun"]).find("lease-overrun")
+    return None if value is None else round(1000 * value.value)
+
+
+@pytest.mark.parametrize(
+    ("text", "refusals_ms", "overrun", "verdict"),
+    [
+        ("a:0-5", (900,), None, "pass"),  # Nobody asked after the lease.
+        ("a:0-5 b:1100-1105", (900,), 0, "pass"),
+        ("a:0-5 b:2100-2105", (1305, 1905), 900, "pass"),
+        ("a:0-5 b:2200-2205", (1305, 2105), 1100, "fail"),
+        ("a:0-5", (2105,), 1100, "fail"),
+        ("a:0-5 b:2100-2120", (2105,), 0, "pass"),  # b may have had the lock by then.
+        ("a:0-5", (2105, 2106), None, "pass"),  # The two requests may have been in each other's way.
+        ("a:0-5", (2105, 2106, 2205, 2206), 1201, "fail"),
+        ("a:0-5 b:1100-1105 b!1200", (1300,), 0, "fail"),  # The grant to b has shown that a is gone.
+    ],
+)
+def test_a_lock_must_be_free_a_whole_lease_after_its_lease(text, refusals_ms, overrun, verdict):
+    run = leased(text, *refusals_ms)
+    assert (overrun_ms(run), run.check("free-lock-granted").result) == (overrun, verdict)
+
+
+@pytest.mark.parametrize(
+    ("text", "refusals_ms", "verdict"),
+    [
+        ("a:0-5", (3100, 4000), "unknown"),  # The recovery is at 3105 ms, and may have renewed the lease.
+        ("a:0-5", (3100, 4200), "fail"),
+        ("a:0-5 b:4700-4705", (3100, 4600), "pass"),  # As etcd does.
+        ("a:0-5 b:6300-6305", (3100, 6200), "fail"),
+        ("a:0-5 b:3100-3105", (2900,), "pass"),  # The fault was still active.
+    ],
+)
+def test_a_recovery_may_renew_a_lease(text, refusals_ms, verdict):
+    assert leased(text, *refusals_ms).fault(500, 3000).check("free-lock-granted").result == verdict
+
+
+@pytest.mark.parametrize(
+    ("text", "refusals_ms", "overrun"),
+    [
+        ("a:0-5", (2500, 3400), None),  # b may have taken the lock at 2505 ms.
+        ("a:0-5", (2500, 3605), 100),  # But only once.
+        ("a:0-5 b!900-", (2500, 3400), 2395),
+        ("a:900-905", (2500,), 595),  # The grant to a has shown that b is gone.
+        ("a:0-5 b!700-", (2500, 3400), None),  # The fault may have held the acquire back until after this release.
+    ],
+)
+def test_a_request_without_an_answer_explains_one_lease_unless_it_is_released(text, refusals_ms, overrun):
+    run = leased(text, *refusals_ms).fault(500, 800).call("acquire", 550, 650, "info:net-timeout", value={"owner": "b"})
+    assert overrun_ms(run) == overrun
