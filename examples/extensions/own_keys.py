@@ -3,7 +3,7 @@
 from random import Random
 from typing import Any
 
-from chaosctl import Invocation, Outcome, Workload
+from chaosctl import Invocation, Outcome, Semantics, Workload
 
 
 class OwnKeys(Workload):
@@ -11,6 +11,7 @@ class OwnKeys(Workload):
 
     operations = ("read", "write")
     read_only = frozenset({"read"})
+    semantics = Semantics("register", {"read": "read", "write": "write"})
 
     def next(self, client: int, random: Random) -> Invocation:
         """Return the next operation. Each value is new, so that a read shows which write it saw."""

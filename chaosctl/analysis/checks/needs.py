@@ -42,7 +42,7 @@ class Sent:
         if any(self._includes(recording.info.semantics, row.f) for row in recording.operations):
             return None
         wanted = " or ".join(self.operations) or "operations"
-        return too_few_operations(recording, f"Clients sent no {wanted}.")
+        return self._unmet_for_names(recording) or too_few_operations(recording, f"Clients sent no {wanted}.")
 
     def why_unmet(self, scope: "Scope") -> str | None:
         if scope.operations == ():
@@ -53,6 +53,15 @@ class Sent:
 
     def _includes(self, semantics: Semantics | None, operation: str) -> bool:
         return not self.operations or is_meant_by(semantics, operation, self.operations)
+
+    def _unmet_for_names(self, recording: Recording) -> CheckResult | None:
+        """Return the result for a user's workload that has sent only other names, and declares no verbs for them."""
+        names = {row.f for row in recording.operations}
+        is_undeclared = recording.info.semantics is None and is_user_file(recording.info.workload)
+        if not (is_undeclared and names) or any(self._includes(None, name) for name in names):
+            return None
+        why = f"No operation is called {_quoted(self.operations)}, and the workload declares no `semantics`."
+        return untested(why).with_advice("Declare the verb of each operation there.")
 
 
 class Succeeded(Sent):
@@ -65,7 +74,7 @@ class Succeeded(Sent):
         if any(row.type == "ok" and self._includes(recording.info.semantics, row.f) for row in recording.operations):
             return None
         why = f"No {' or '.join(self.operations)} succeeded{unmatched_responses_clause(recording)}."
-        return too_few_operations(recording, why)
+        return self._unmet_for_names(recording) or too_few_operations(recording, why)
 
 
 class OfDataType:
