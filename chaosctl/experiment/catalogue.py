@@ -59,7 +59,7 @@ class Catalogue:
     load_check: Callable[[str], object]
     """Called only to find the errors in a user's file, so the type of the result does not matter."""
     check_needs: Callable[[str, str, Pattern | None], Iterable[FileNeed]]
-    """Given a check, a workload and a pattern, returns what an experiment must have so that the check can apply."""
+    """Given a check, a data type and a pattern, returns what an experiment must have so that the check can apply."""
 
     dimensions_by_metric: Callable[[], Mapping[str, tuple[str, ...]]]
     """Returns for each metric the keys by which a threshold can narrow it down, such as "phase" and "side"."""

@@ -25,12 +25,12 @@ from chaosctl.support.units import END_OF_TIME, NS_PER_S
 READ_ONLY_TXN = "read-only txn"
 
 
-def kind_of_operation(f: str, value: Any) -> str:
-    """Return the kind of an operation. That is its name, unless it is a transaction whose micro-operations all read.
+def kind_of_transaction(f: str, value: Any) -> str:
+    """Return the kind of a transaction. That is its name, unless its micro-operations all read.
 
     Those are a kind of their own, because their success does not show that writes work.
     """
-    if f == "txn" and isinstance(value, list) and all(isinstance(part, list) and part[:1] == ["r"] for part in value):
+    if isinstance(value, list) and all(isinstance(part, list) and part[:1] == ["r"] for part in value):
         return READ_ONLY_TXN
     return f
 
@@ -48,8 +48,8 @@ class Call(msgspec.Struct, gc=False):
 
     @property
     def kind(self) -> str:
-        """Its `kind_of_operation`. An outage may hit one kind and spare the others."""
-        return kind_of_operation(self.invoked.f, self.invoked.value)
+        """Its name, or its `kind_of_transaction`. An outage may hit one kind and spare the others."""
+        return kind_of_transaction(self.invoked.f, self.invoked.value) if self.verb == "txn" else self.invoked.f
 
     @property
     def has_result(self) -> bool:

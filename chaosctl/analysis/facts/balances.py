@@ -214,7 +214,7 @@ def calls_by_legs(recording: Recording) -> defaultdict[Legs, list[Call]]:
 def legs_of(call: Call) -> Legs:
     """Return the changes that a transfer or an order asks for."""
     value = call.invoked.value
-    if call.invoked.f == "transfer":
+    if call.verb == "transfer":
         changes = {value["from"]: -value["amount"], value["to"]: value["amount"]}
     else:
         customer = value["customer"]
@@ -236,7 +236,8 @@ def with_text_keys(balances: dict[Any, int]) -> dict[str, int]:
 
 def _balances_read_before_transfers(recording: Recording) -> dict[str, int]:
     """Return the balances that clients had read before the first operation that could change them."""
-    first_change_index = next((row.index for row in recording.operations if row.f not in ("audit", "read")), 0)
+    changes = (call for call in calls_of(recording) if call.verb not in ("audit", "read"))
+    first_change_index = next((call.invoked.index for call in changes), 0)
     balances: dict[str, int] = {}
     for call in (*calls_of(recording, "audit"), *calls_of(recording, "read")):
         if isinstance(call.result, dict) and call.last.index < first_change_index:

@@ -15,8 +15,12 @@ from chaosctl.recording.events import events_of, json_key
 from chaosctl.recording.recording import Recording
 from chaosctl.support.units import NS_PER_S
 
-SINGLE_DECREE_WORKLOAD = "consensus"
-"""The workload with only one slot. Every answer in it is the chosen value, or null if the node knows none."""
+SINGLE_DECREE = "consensus"
+"""The data type with only one slot. Every answer in it is the chosen value, or null if the node knows none."""
+
+
+def is_single_decree(recording: Recording) -> bool:
+    return recording.info.data_type == SINGLE_DECREE
 
 
 def choosing_quorums(recording: Recording) -> list[list[Accepted]]:
@@ -31,7 +35,7 @@ def choosing_quorums(recording: Recording) -> list[list[Accepted]]:
 
 def first_choices(recording: Recording) -> list[list[Accepted]]:
     """Return the first quorum of each value of single-decree Paxos, in order of time. Only a bug gives a second."""
-    if recording.info.workload != SINGLE_DECREE_WORKLOAD:
+    if not is_single_decree(recording):
         return []
     by_value: dict[bytes, list[Accepted]] = {}
     for quorum in sorted(choosing_quorums(recording), key=lambda quorum: quorum[-1].time):
@@ -55,7 +59,7 @@ def settings_for_open_decision(row: FaultRow) -> tuple[str, ...]:
 
 def was_chosen_before(recording: Recording, time_ns: int) -> bool:
     """Return whether single-decree Paxos had already answered a proposal, so that nothing was left to decide."""
-    if recording.info.workload != SINGLE_DECREE_WORKLOAD:
+    if not is_single_decree(recording):
         return False
     return any(call.ended_ns < time_ns for call in successful_calls(recording, "propose"))
 
@@ -66,7 +70,7 @@ def lacks_ballot_after_disk_loss(recording: Recording) -> bool:
     Proposers and learners respond from memory, so only a new ballot shows whether the acceptors still have the value.
     """
     restarts_ns = [start.time for start in events_of(recording, Started) if start.wiped or start.lost_syncs]
-    if recording.info.workload != SINGLE_DECREE_WORKLOAD or not restarts_ns:
+    if not is_single_decree(recording) or not restarts_ns:
         return False
     try:
         events: list[Promised | Proposed] = events_of(recording, Promised, Proposed)

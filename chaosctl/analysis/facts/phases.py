@@ -133,7 +133,7 @@ class Phases(msgspec.Struct, frozen=True):
             fault_spans=tuple(merge_spans((fault.start_ns, fault.end_ns) for fault in faults)),
             sides=tuple(sides),
             sides_by_node={home: [side for side in sides if home in side.homes] for home in homes},
-            are_nodes_peers=recording.info.workload != "application",
+            are_nodes_peers=recording.info.data_type != "application",
         )
 
     @property

@@ -20,8 +20,8 @@ from chaosctl.recording.calls import Call, calls_of
 from chaosctl.recording.recording import Recording, cached_per_recording
 from chaosctl.recording.records import BEFORE_FIRST_ROW
 
-DEBIT_BY_WORKLOAD = {"account": "withdraw", "bank": "transfer", "order": "buy", "shop": "order"}
-"""The operation of each workload that takes money or goods from an account."""
+DEBIT_BY_DATA_TYPE = {"account": "withdraw", "bank": "transfer", "order": "buy", "shop": "order"}
+"""The verb of each data type that takes money or goods from an account."""
 
 MIN_REJECTIONS = 10
 """A shorter series may be chance."""
@@ -45,8 +45,8 @@ class PersistentRejection(NamedTuple):
 @cached_per_recording
 def persistent_rejections(recording: Recording) -> list[PersistentRejection]:
     """Return each series that has gone on after the last fault, the longest first."""
-    f = DEBIT_BY_WORKLOAD.get(recording.info.workload)
-    debits = calls_of(recording, f) if f else []
+    verb = DEBIT_BY_DATA_TYPE.get(recording.info.data_type)
+    debits = calls_of(recording, verb) if verb else []
     if sum(call.last.refused for call in debits) < MIN_REJECTIONS:
         return []
 
@@ -133,7 +133,7 @@ class _Accounts:
 
 
 def _legs(call: Call) -> Legs:
-    match call.invoked.f:
+    match call.verb:
         case "withdraw":
             return ((ONLY_ACCOUNT, -call.invoked.value["amount"]),)
         case "order":
@@ -154,7 +154,7 @@ def _readings_of(recording: Recording) -> Iterator[tuple[str, _BalanceReading]]:
         yield account, _BalanceReading(BEFORE_FIRST_ROW, BEFORE_FIRST_ROW, balance)
 
     for call in calls_of(recording):
-        match call.invoked.f, call.result:
+        match call.verb, call.result:
             case "audit", dict(balances):
                 pass
             case _, {"balance": balance}:

@@ -120,7 +120,7 @@ def first_request(recording: Recording, failed: CheckResult | None) -> RequestFl
     Return None if the run has no application, or if no message carried the request's ID. Raises BadInput for a damaged
     log.
     """
-    if recording.info.workload != "application":
+    if recording.info.data_type != "application":
         return None
     if has_ended_trial(recording):
         # This function is in `applications/`, which the core must not import, so we load it by name.

@@ -156,7 +156,7 @@ class FencedWrites:
     unit: ClassVar[str] = "writes"
     better: ClassVar[Direction] = "lower"
     dimensions: ClassVar[tuple[Dimension, ...]] = ("phase",)
-    needs = (AnyOf(workloads=("fenced-work",)), AnyOf(events=("fenced",)))
+    needs = (AnyOf(data_types=("fenced-work",)), AnyOf(events=("fenced",)))
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return a count per phase; nothing if no write reached the resource."""
@@ -175,7 +175,7 @@ class UnfencedWrites:
     unit: ClassVar[str] = "writes"
     better: ClassVar[Direction] = "lower"
     dimensions: ClassVar[tuple[Dimension, ...]] = ("phase",)
-    needs = (AnyOf(workloads=("fenced-work",)), AnyOf(events=("written",)))
+    needs = (AnyOf(data_types=("fenced-work",)), AnyOf(events=("written",)))
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return per phase how many writes followed one with a higher fencing token."""

@@ -30,7 +30,7 @@ class MistakeRate:
     unit: ClassVar[str] = "1/s"
     better: ClassVar[Direction] = "lower"
     dimensions: ClassVar[tuple[Dimension, ...]] = ("phase",)
-    needs = (PATTERN, AnyOf(workloads=("suspects",)))
+    needs = (PATTERN, AnyOf(data_types=("suspects",)))
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return a rate per phase; nothing without monitors."""
@@ -51,7 +51,7 @@ class QueryAccuracy:
     unit: ClassVar[str] = "share"
     better: ClassVar[Direction] = "higher"
     dimensions: ClassVar[tuple[Dimension, ...]] = ("phase",)
-    needs = (PATTERN, AnyOf(workloads=("suspects",)))
+    needs = (PATTERN, AnyOf(data_types=("suspects",)))
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return a share per phase; nothing without monitors."""

@@ -14,8 +14,8 @@ from typing import NamedTuple
 from chaosctl.analysis.checks import DURABILITY
 from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.facts.chosen_values import (
-    SINGLE_DECREE_WORKLOAD,
     first_choices,
+    is_single_decree,
     was_chosen_before,
 )
 from chaosctl.analysis.facts.damaged_files import damaged_nodes, failed_final_reads, nodes_that_stayed_down
@@ -187,10 +187,10 @@ def _untested_data(recording: Recording) -> Iterator[str]:
     if recording.complete and (why := skipped_checks(recording).get(DURABILITY)):
         yield f"durability: {as_clause(why[0].lower() + why[1:])}"
     has_unchecked_requests = events_of(recording, ScenarioLearned) or final_reading(recording) is None
-    if recording.info.workload == "application" and has_unchecked_requests and not has_ended_trial(recording):
+    if recording.info.data_type == "application" and has_unchecked_requests and not has_ended_trial(recording):
         yield "lost or duplicate work: `chaosctl explore` looks for it"
     unsupported = {call.invoked.f for call in calls_of(recording) if call.error == "not-supported"}
-    if operations := {name for name in unsupported if not successful_calls(recording, name)}:
+    if operations := unsupported - {call.invoked.f for call in successful_calls(recording)}:
         yield f"{', '.join(sorted(operations))}: the program does not support that"
 
 
@@ -276,7 +276,7 @@ def _untested_in_paxos(recording: Recording) -> Iterator[str]:
 def _paxos_faults(recording: Recording) -> _PaxosFaults:
     """Return the faults by what they met. A script has none, because it states the time of each proposal."""
     faults = _PaxosFaults([], [], [])
-    if recording.info.workload != SINGLE_DECREE_WORKLOAD or recording.info.load.is_scripted:
+    if not is_single_decree(recording) or recording.info.load.is_scripted:
         return faults
     first_proposal_ns = min((call.invoked.time for call in workload_calls(recording)), default=END_OF_TIME)
     for fault in Phases.of(recording).faults:

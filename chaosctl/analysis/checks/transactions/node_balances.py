@@ -28,7 +28,7 @@ from dataclasses import dataclass
 from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.checks.damage import at_least_one
 from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, client_name, count_text, event_evidence, operation_evidence
-from chaosctl.analysis.checks.needs import OfWorkload, Reported, Succeeded
+from chaosctl.analysis.checks.needs import OfDataType, Reported, Succeeded
 from chaosctl.analysis.checks.transactions.transfers import changes_text
 from chaosctl.analysis.facts.balances import (
     Commit,
@@ -97,7 +97,7 @@ class NoOverdraft:
     anomaly = Anomaly("account overdrawn", is_main=False)
     rank = Rank.DATA
     timing = Timing.NODE_ORDER
-    needs = (OfWorkload("bank", "order"),)
+    needs = (OfDataType("bank", "order"),)
 
     def judge(self, recording: Recording) -> CheckResult:
         audits = [call for call in calls_of(recording, "audit") if call.result is not None]

@@ -22,7 +22,7 @@ from chaosctl.analysis.checks.evidence import (
     operation_evidence,
     value_text,
 )
-from chaosctl.analysis.checks.needs import CompleteRun, OfWorkload, Sent
+from chaosctl.analysis.checks.needs import CompleteRun, OfDataType, Sent
 from chaosctl.analysis.checks.transactions.conservation import audit_evidence
 from chaosctl.analysis.checks.transactions.damage import (
     about_transfer,
@@ -69,7 +69,7 @@ class ResponseMatchesOutcome:
 
     anomaly = Anomaly("incorrect response", is_main=False)
     timing = Timing.NODE_ORDER
-    needs = (OfWorkload("bank", "order"), Sent(), CompleteRun())
+    needs = (OfDataType("bank", "order"), Sent(), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
         nodes_report_transactions = was_emitted(recording, "prepared")
