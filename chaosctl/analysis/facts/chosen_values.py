@@ -4,14 +4,16 @@ No node knows that moment, so it is derived from the acceptors' events (L. Lampo
 """
 
 from collections import defaultdict
+from collections.abc import Hashable
 
 from chaosctl.analysis.facts.membership import is_certain_quorum
+from chaosctl.analysis.facts.values import hashable
 from chaosctl.faults.row import FaultRow
 from chaosctl.recording.calls import successful_calls
 from chaosctl.recording.event_types import MalformedEventError
 from chaosctl.recording.event_types.consensus import Accepted, Ballot, Promised, Proposed
 from chaosctl.recording.event_types.runner import Started
-from chaosctl.recording.events import events_of, json_key
+from chaosctl.recording.events import events_of
 from chaosctl.recording.recording import Recording
 from chaosctl.support.units import NS_PER_S
 
@@ -37,9 +39,9 @@ def first_choices(recording: Recording) -> list[list[Accepted]]:
     """Return the first quorum of each value of single-decree Paxos, in order of time. Only a bug gives a second."""
     if not is_single_decree(recording):
         return []
-    by_value: dict[bytes, list[Accepted]] = {}
+    by_value: dict[Hashable, list[Accepted]] = {}
     for quorum in sorted(choosing_quorums(recording), key=lambda quorum: quorum[-1].time):
-        by_value.setdefault(json_key(quorum[0].value), quorum)
+        by_value.setdefault(hashable(quorum[0].value), quorum)
     return list(by_value.values())
 
 
@@ -93,19 +95,19 @@ class Tally:
 
     def __init__(self, recording: Recording) -> None:
         self._recording = recording
-        self._accepted: defaultdict[tuple[int, bytes], dict[Ballot, dict[str, Accepted]]] = defaultdict(dict)
+        self._accepted: defaultdict[tuple[int, Hashable], dict[Ballot, dict[str, Accepted]]] = defaultdict(dict)
         """By slot and the JSON of the value, then by ballot, then by acceptor."""
 
     def add(self, event: Accepted) -> None:
         """Count an acceptance, unless the experiment did not make its node an acceptor."""
         if event.node in self._recording.info.hosts_of(event.role):
-            ballots = self._accepted[event.slot, json_key(event.value)]
+            ballots = self._accepted[event.slot, hashable(event.value)]
             by_acceptor = ballots.setdefault(event.ballot, {})
             by_acceptor.setdefault(event.node, event)
 
     def ballots_for(self, slot: int, value: object) -> list[list[Accepted]]:
         """Return the acceptances of a value, one list per ballot, lowest ballot first."""
-        ballots = self._accepted[slot, json_key(value)]
+        ballots = self._accepted[slot, hashable(value)]
         return [list(ballots[ballot].values()) for ballot in sorted(ballots)]
 
     def quorums(self, size: int) -> list[list[Accepted]]:
