@@ -224,6 +224,12 @@ def legs_of(call: Call) -> Legs:
     return tuple(sorted(changes.items()))
 
 
+def guarantees_of(call: Call) -> Legs:
+    """Return the debit that the guarantor of a transfer must be able to cover, although its account does not change."""
+    value = call.invoked.value
+    return ((value["guarantor"], -value["amount"]),) if "guarantor" in value else ()
+
+
 def unit_of(account: str) -> Literal["goods", "money"]:
     """Return what an account counts. Each unit is conserved on its own."""
     return "goods" if account.startswith(("stock/", "sold/")) else "money"

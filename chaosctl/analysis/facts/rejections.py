@@ -14,7 +14,8 @@ from collections.abc import Iterator
 from math import inf
 from typing import NamedTuple
 
-from chaosctl.analysis.facts.balances import Legs, RunningTotal, legs_of, opening_balances
+from chaosctl.analysis.facts.account_entries import entry_of, ledger_entries
+from chaosctl.analysis.facts.balances import Legs, RunningTotal, guarantees_of, legs_of, opening_balances
 from chaosctl.analysis.facts.phases import FAULTS, Phases
 from chaosctl.recording.calls import Call, calls_of
 from chaosctl.recording.recording import Recording, cached_per_recording
@@ -112,9 +113,7 @@ class _Accounts:
 
     def allow(self, call: Call) -> bool:
         """Return whether the balances certainly allowed a request."""
-        legs = _legs(call)
-        if "guarantor" in call.invoked.value:  # This account does not change, but it must cover the amount too.
-            legs += ((call.invoked.value["guarantor"], -call.invoked.value["amount"]),)
+        legs = _legs(call) + guarantees_of(call)
         return all(self._allows(account, change, call) for account, change in legs if change < 0 or self._limit < inf)
 
     def _allows(self, account: str, change: int, call: Call) -> bool:
@@ -135,7 +134,7 @@ class _Accounts:
 def _legs(call: Call) -> Legs:
     match call.verb:
         case "withdraw":
-            return ((ONLY_ACCOUNT, -call.invoked.value["amount"]),)
+            return ((ONLY_ACCOUNT, entry_of(call).change),)
         case "order":
             return ((_item_account(call.invoked.value["item"]), -1),)
         case _:
@@ -159,8 +158,8 @@ def _readings_of(recording: Recording) -> Iterator[tuple[str, _BalanceReading]]:
                 pass
             case _, {"balance": balance}:
                 balances = {ONLY_ACCOUNT: balance}
-            case "read_ledger", list(entries) if opening is not None:
-                balances = {ONLY_ACCOUNT: opening + sum(change for _number, change in entries)}
+            case "read_ledger", list() if opening is not None:
+                balances = {ONLY_ACCOUNT: opening + sum(entry.change for entry in ledger_entries(call))}
             case "browse", {"item": item, "left": left}:
                 balances = {_item_account(item): sum(left.values())}
             case _:

@@ -19,6 +19,7 @@ from chaosctl.analysis.checks.needs import Reportable, Sent
 from chaosctl.analysis.checks.transactions.transfers import legs_text
 from chaosctl.analysis.facts.balances import (
     RunningTotal,
+    guarantees_of,
     legs_of,
     opening_balances,
     transfer_calls,
@@ -106,11 +107,8 @@ def _refused_by_ns(call: Call, aborts: list[Decided]) -> int | None:
 
 def _is_justified(recording: Recording, call: Call, refused_ns: int) -> bool:
     """Return whether the request could have overdrawn an account, or raised one above the limit."""
-    arguments = call.invoked.value
     limit = recording.info.int_option("max_balance") or math.inf
-    amount_by_account = dict(legs_of(call))
-    if "guarantor" in arguments:  # This account does not change, but it must cover the amount too.
-        amount_by_account[arguments["guarantor"]] = -arguments["amount"]
+    amount_by_account = dict(legs_of(call) + guarantees_of(call))
     for account, amount in amount_by_account.items():
         lowest, highest = _balance_bounds(recording, account, call.invoked.time, refused_ns)
         may_overdraw = lowest + amount < 0
