@@ -129,6 +129,14 @@ def test_a_correct_store_passes_everything_and_its_twin_fails_each_check_of_loss
     assert measured(forgetful, "lost-writes") > 0
 
 
+@pytest.mark.parametrize(("was_seen", "verdict"), [(False, "pass"), (True, "fail")])
+def test_an_indeterminate_add_may_follow_a_removal_unless_a_read_had_shown_it(was_seen, verdict):
+    run = RecordingBuilder(nodes=1, workload="set").then("add", "info", value=[0, 1])
+    run.then("read", value=[0, None], result=[0, [1] if was_seen else []]).then("remove", value=[0, 1])
+    run.call("read", FINAL_READ_MS, FINAL_READ_MS + 1, value=[0, None], result=[0, [1]], final=True)
+    assert run.check("durability").result == run.check("linearizable").result == verdict
+
+
 def test_a_later_write_of_the_same_value_does_not_hide_a_stale_read():
     run = RecordingBuilder(workload="key-value").then("write", value=[0, 1]).then("write", value=[0, 2])
     run.then("read", value=[0, None], result=[0, 1]).then("write", value=[0, 1])
