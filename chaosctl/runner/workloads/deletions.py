@@ -59,6 +59,10 @@ class Deletions:
     def __contains__(self, key: object) -> bool:
         return isinstance(key, int) and key in self._all
 
+    def is_in_stock(self, key: object) -> bool:
+        """Return whether the write of a key was acknowledged, and no client has taken the key to delete it."""
+        return key in self._stock
+
     # What clients send.
 
     def in_place_of_write(self, random: Random) -> Invocation | None:

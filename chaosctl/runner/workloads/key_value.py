@@ -208,6 +208,20 @@ class KeyValueWorkload(Workload):
                 self._probed_key = None
         return None
 
+    def follow_up(self, invocation: Invocation, node: str) -> Invocation | None:
+        """After the write of a key that is to be deleted, read that key through one node after another.
+
+        In an eventually consistent store, a write may rightly win against a delete at a node that had not seen it.
+        These reads prove that the node had, so the check can count the key if it comes back.
+        """
+        key, _value = invocation.value
+        if not self._deletions.is_in_stock(key):
+            return None
+        unread = self.nodes
+        if invocation.f == "read":
+            unread = self.nodes[self.nodes.index(node) + 1 :] if node in self.nodes else ()
+        return Invocation("read", [key, None], node=unread[0]) if unread else None
+
     def saw_fault(self, *, is_start: bool) -> None:
         super().saw_fault(is_start=is_start)
         self._deletions.saw_change()
