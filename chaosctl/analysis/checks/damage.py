@@ -10,6 +10,9 @@ MISSING_WRITES: tuple[CountedAnomaly, ...] = ("lost-writes", "unreplicated-write
 MISSED_WRITES: tuple[CountedAnomaly, ...] = (*MISSING_WRITES, "stale-reads")
 """The counts that show that any read lacks an acknowledged write."""
 
+CAME_BACK = "came back"
+"""The effect of a lost delete. Unlike other effects it is a verb, so it needs no "was" before it."""
+
 
 def at_least_one(
     finding: CheckResult, unit: str, effect: str, counted_as: tuple[CountedAnomaly, ...] = ()

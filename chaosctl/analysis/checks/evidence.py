@@ -11,6 +11,7 @@ from typing import Any, TypedDict, Unpack
 
 from chaosctl.analysis.checks.linearizability.models import OPERATIONS_WITH_RESULT
 from chaosctl.analysis.facts.registers import is_key_value_pair
+from chaosctl.analysis.facts.tombstones import TOMBSTONE
 from chaosctl.analysis.facts.values import hashable, to_json
 from chaosctl.analysis.verdict.result import Evidence
 from chaosctl.recording.calls import Call
@@ -147,7 +148,12 @@ def call_text(call: Call, key: Hashable = None, *, mark_unanswered: bool = True)
 
     caller = caller_name(call)
     if verb in ("write", "put") and not has_result:
-        return f"{caller} wrote {value_text(argument)}{key_text('to')}{through}{no_answer_mark}"
+        change = (
+            f"deleted{key_text('the value of')}"
+            if argument == TOMBSTONE
+            else f"wrote {value_text(argument)}{key_text('to')}"
+        )
+        return f"{caller} {change}{through}{no_answer_mark}"
     if verb == "cas" and is_key_value_pair(argument) and not has_result:
         old, new = map(value_text, argument)
         return f"{caller} replaced {old} with {new}{key_text('in')}{through}{no_answer_mark}"

@@ -19,6 +19,7 @@ from msgspec.structs import replace
 
 from chaosctl.analysis.checks import DURABILITY, load_check
 from chaosctl.analysis.facts.phases import FaultPeriod, Phases
+from chaosctl.analysis.facts.records import records_of
 from chaosctl.analysis.facts.registers import stored_name
 from chaosctl.analysis.facts.values import hashable, hashable_set
 from chaosctl.analysis.facts.visibility import has_independent_keys, visibility_of
@@ -164,6 +165,9 @@ def _history_without_loss(recording: Recording) -> list[Operation]:
         for sent_ns, faults in _possible_causes(recording).items()
     )
     invented = _reads_of_unwritten_values(visibility)
+    if recording.info.data_type == "records":
+        keys = _records_with_ids_of(recording, keys)
+        invented -= _reads_of_other_records(recording)
     rows: list[Operation | None] = []
     for call in object_calls(recording):
         is_elsewhere = _without_keys(call.invoked, call.verb, keys) == call.invoked
@@ -174,6 +178,21 @@ def _history_without_loss(recording: Recording) -> list[Operation]:
         else:
             rows += [_without_keys(row, call.verb, keys) for row in call.rows]
     return sorted(filter(None, rows), key=attrgetter("index"))
+
+
+def _records_with_ids_of(recording: Recording, keys: set[Hashable]) -> set[Hashable]:
+    """Return the names of these records, and of all that share an ID with one, as a service that lost it may give."""
+    names: set[Hashable] = set()
+    for holders in records_of(recording).holders.values():
+        if any(record.key in keys for record, _create in holders):
+            names.update(record.name for record, _create in holders)
+    return names
+
+
+def _reads_of_other_records(recording: Recording) -> set[int]:
+    """Return the invocations of the reads that returned the value of any record."""
+    records = records_of(recording)
+    return {read.invocation_index for read in visibility_of(recording).reads if records.owner_of(read.answer)}
 
 
 def _reads_of_unwritten_values(visibility: Visibility) -> set[int]:
@@ -188,6 +207,8 @@ def _reads_of_unwritten_values(visibility: Visibility) -> set[int]:
 
 def _without_keys(row: Operation, verb: str, keys: set[Hashable]) -> Operation | None:
     """Return a row of the history without its steps on these keys, or None if it has no others."""
+    if verb == "list":
+        return row
     if verb != "txn":
         return None if hashable(row.value[0]) in keys else row
     steps = [step for step in row.value if hashable(step[1]) not in keys]

@@ -7,6 +7,7 @@ gravest kind, and shrinking must keep that kind, so that a lost write does not s
 from collections.abc import Mapping, Sequence
 from enum import IntEnum, auto
 
+from chaosctl.analysis.checks.damage import CAME_BACK
 from chaosctl.recording.files.verdict_document import CheckResult, Damage, Rank, Verdict
 from chaosctl.support.units import END_OF_TIME
 
@@ -47,12 +48,14 @@ def gravity_of(failed: CheckResult) -> Gravity:
 def by_gravity(checks: Mapping[str, CheckResult], expected_to_fail: Sequence[str] = ()) -> dict[str, CheckResult]:
     """Return the checks that have failed, the gravest first.
 
-    Within a kind, those that the file expects to fail come first, and then the earliest violation.
+    Within a kind, those that the file expects to fail come first, and then the earliest violation. Of those
+    without a time, "a deleted record came back" says more than "a write is missing".
     """
     failed = [name for name, check in checks.items() if check.result == Verdict.FAIL]
 
-    def order(name: str) -> tuple[Gravity, bool, int]:
-        return gravity_of(checks[name]), name not in expected_to_fail, violated_by_ns(checks[name])
+    def order(name: str) -> tuple[Gravity, bool, int, bool]:
+        check = checks[name]
+        return gravity_of(check), name not in expected_to_fail, violated_by_ns(check), not tells_resurrection(check)
 
     return {name: checks[name] for name in sorted(failed, key=order)}
 
@@ -62,6 +65,11 @@ def violated_by_ns(failed: CheckResult) -> int:
     if failed.overdue:
         return END_OF_TIME
     return max((piece.time_ns for piece in failed.evidence if piece.time_ns is not None), default=END_OF_TIME)
+
+
+def tells_resurrection(failed: CheckResult) -> bool:
+    """Return whether a check has found that something deleted came back."""
+    return any(damage.effect == CAME_BACK for damage in failed.damage)
 
 
 def _is_loss(damage: Damage) -> bool:

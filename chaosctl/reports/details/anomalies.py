@@ -9,19 +9,23 @@ count is also reported if no check forbids the anomaly, or if the file accepts i
     linearizable failed, 12 reads were stale    "12 of 90 reads stale"
     linearizable failed, no read was stale      "at least 1 response impossible in any order of the operations"
     convergence failed, 12 reads were stale     "1 of 5 keys still divergent across replicas", then the stale reads
+    durability failed, only deletes were lost   "3 of 19 deleted records came back", and no count
     one-vote-per-term failed, and nothing else    "an invariant was violated, but the data is intact"
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 from msgspec.structs import replace
 
 from chaosctl.analysis.checks import DURABILITY, describe_check
 from chaosctl.analysis.checks.consistency.durability import Durability
+from chaosctl.analysis.checks.damage import CAME_BACK
 from chaosctl.analysis.facts.phases import FaultPeriod, Phases
+from chaosctl.analysis.facts.resurrections import resurrections_of
 from chaosctl.analysis.facts.steps import recorded_steps
 from chaosctl.analysis.facts.visibility import visibility_of
+from chaosctl.analysis.facts.visibility.registers import conflict_losers
 from chaosctl.analysis.metrics.consistency import checked_reads, lost_writes
 from chaosctl.analysis.verdict.blame import (
     blamed_fault,
@@ -31,7 +35,7 @@ from chaosctl.analysis.verdict.blame import (
     last_fault_before,
 )
 from chaosctl.analysis.verdict.checking import skipped_checks
-from chaosctl.analysis.verdict.gravity import by_gravity, gravity_of
+from chaosctl.analysis.verdict.gravity import by_gravity, gravity_of, tells_resurrection
 from chaosctl.analysis.verdict.losses import Miss, faults_between, first_stale_read, main_losses, step_of
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.files.verdict_document import Anomaly, CheckResult, CountedAnomaly, Damage, Rank, Verdict
@@ -69,11 +73,12 @@ def found_anomalies(run: StoredRun) -> list[FoundAnomaly]:
     The gravest come first. Within a kind, checks with expected and found data do, because "10 units of money created"
     matters more than how it arose.
     """
-    counted = _counted_anomalies(run)
+    all_counted = _counted_anomalies(run)
+    counted = _without_resurrections(run, all_counted)
     failed = failed_checks(run)
     anomalies: list[FoundAnomaly] = []
-    for name in sorted(failed, key=lambda name: (gravity_of(failed[name]), failed[name].comparison is None)):
-        anomalies += _anomalies_of_check(name, failed[name], counted)
+    for name in sorted(failed, key=lambda name: _telling_order(name, failed[name])):
+        anomalies += _anomalies_of_check(name, failed[name], counted, told=all_counted.keys())
     violated_rules = [name for name, check in failed.items() if is_about_consistency(check)]
     if violated_rules and not anomalies:
         outcome = ", but the data is intact" if is_data_intact(run) else ""
@@ -88,6 +93,11 @@ def found_anomalies(run: StoredRun) -> list[FoundAnomaly]:
     return [anomaly._replace(causes=_causes_of(run, anomaly)) for anomaly in first_of_kind.values()]
 
 
+def _telling_order(name: str, check: CheckResult) -> tuple[int, bool, bool]:
+    """`durability` also tells what came back, but leaves that to `no-resurrection` if the run has this check."""
+    return gravity_of(check), check.comparison is None, name == DURABILITY and tells_resurrection(check)
+
+
 def main_anomaly(run: StoredRun) -> FoundAnomaly | None:
     """Return the damage of the gravest failed check, or None if no failed check states any."""
     order = list(failed_checks(run))
@@ -95,12 +105,15 @@ def main_anomaly(run: StoredRun) -> FoundAnomaly | None:
     return min(anomalies, key=lambda anomaly: order.index(anomaly.check), default=None)
 
 
-def _anomalies_of_check(name: str, check: CheckResult, counted: dict[CountedAnomaly, Damage]) -> list[FoundAnomaly]:
-    """Return the counts that a failed check forbids, and the damage of its finding that they do not include."""
-    forbidden = [kind for kind in counted if check.anomaly and kind in check.anomaly.counted_as]
-    anomalies = [FoundAnomaly(counted[kind].text, name, counted_as=kind, damage=counted[kind]) for kind in forbidden]
+def _anomalies_of_check(
+    name: str, check: CheckResult, counted: dict[CountedAnomaly, Damage], told: Iterable[CountedAnomaly]
+) -> list[FoundAnomaly]:
+    """Return the counts that a failed check forbids, and the damage of its finding that no count in `told` includes."""
+    forbidden = [kind for kind in told if check.anomaly and kind in check.anomaly.counted_as]
+    shown = [kind for kind in forbidden if kind in counted]
+    anomalies = [FoundAnomaly(counted[kind].text, name, counted_as=kind, damage=counted[kind]) for kind in shown]
     for damage in check.damage:
-        if set(forbidden).isdisjoint(damage.counted_as):
+        if damage.effect == CAME_BACK or set(forbidden).isdisjoint(damage.counted_as):
             anomalies.append(FoundAnomaly(damage.text, name, damage=damage))
     if not anomalies and is_user_file(name) and is_about_consistency(check):
         return [FoundAnomaly(check.why.removesuffix("."), name)]  # Only its author knows what its failure means.
@@ -275,6 +288,26 @@ def _counted_anomalies(run: StoredRun) -> dict[CountedAnomaly, Damage]:
         stale_count = round(stale.value * stale.samples)
         counted["stale-reads"] = Damage(stale_count, "read", "stale", out_of=stale.samples, times_ns=times_ns)
     return counted
+
+
+def _without_resurrections(run: StoredRun, counted: dict[CountedAnomaly, Damage]) -> dict[CountedAnomaly, Damage]:
+    """Return the counts without the deletes that a failed check reports as undone, so that each is told once."""
+    if not any(map(tells_resurrection, failed_checks(run).values())):
+        return counted
+    visibility = visibility_of(run.recording)
+    undone = resurrections_of(run.recording).undone_writes
+    unexplained = set(visibility.writes) - undone - conflict_losers(run.recording, visibility)
+    stale_reads = [read for read in visibility.reads if not read.call.invoked.final and set(read.missed) - undone]
+    other_calls = {
+        "lost-writes": [write.call for write in visibility.lost & unexplained],
+        "unreplicated-writes": [write.call for write in visibility.unreplicated & unexplained],
+        "stale-reads": [read.call for read in stale_reads],
+    }
+    others = {}
+    for kind, damage in counted.items():
+        if times_ns := sorted(call.ended_ns for call in other_calls[kind]):
+            others[kind] = replace(damage, amount=len(times_ns), times_ns=tuple(times_ns))
+    return others
 
 
 def _noun(run: StoredRun) -> str:

@@ -30,6 +30,7 @@ from chaosctl.reports.sequence.threads import (
 )
 from chaosctl.reports.sequence.tracing import entries_between
 from chaosctl.reports.sequence.words import answer_words, event_words, sent_words, words_for
+from chaosctl.reports.wording.record_ids import call_with_id
 from chaosctl.support.units import END_OF_TIME
 
 
@@ -57,7 +58,7 @@ class _Steps:
 
     def __init__(self, recording: Recording, entries: Sequence[Entry]) -> None:
         self._info = recording.info
-        self._calls = calls_by_row(recording)
+        self._calls = {row: call_with_id(recording, call) for row, call in calls_by_row(recording).items()}
         self._clients = _clients(recording)
         # `Notes` works on an excerpt, so we give it one that spans all time.
         scope = ExcerptScope(-END_OF_TIME, END_OF_TIME, faults=[])

@@ -14,9 +14,11 @@ from msgspec.structs import replace
 
 from chaosctl.analysis.checks import DURABILITY
 from chaosctl.analysis.checks.consensus.stale_leaders import Fencing
+from chaosctl.analysis.checks.damage import CAME_BACK
 from chaosctl.analysis.facts.phases import FaultPeriod, Phases
 from chaosctl.analysis.facts.visibility import visibility_of
 from chaosctl.analysis.metrics import measures_damage
+from chaosctl.analysis.verdict.blame import last_fault_before
 from chaosctl.analysis.verdict.checking import skipped_checks
 from chaosctl.analysis.verdict.losses import have_met_all_stale_reads, losses_of
 from chaosctl.faults.fault import Fault
@@ -148,6 +150,8 @@ def _explains_all(run: StoredRun, damage: Damage, counted_as: str | None) -> boo
     if not run.recording.info.has_real_programs:
         return True
     blame = blame_of(run)
+    if damage.effect == CAME_BACK:  # Each case has the time of the first read that showed it.
+        return all(last_fault_before(time_ns, run.recording) in blame.causes for time_ns in damage.times_ns)
     if not damage.is_total or counted_as == "lost-writes":
         return not blame.earlier and all(loss.met == blame.causes for loss in losses_of(run.recording))
 
@@ -206,6 +210,8 @@ def _damage_clause(damage: Damage) -> str:
     predicate = f"was {damage.effect}" if damage.amount == 1 else f"were {damage.effect}"
     if damage.effect.startswith("with "):
         predicate = damage.effect.replace("with", "had", 1)
+    elif damage.effect == CAME_BACK:
+        predicate = CAME_BACK
     out_of = None if damage.out_of == damage.amount else damage.out_of
     return replace(damage, effect=predicate, out_of=out_of).text
 

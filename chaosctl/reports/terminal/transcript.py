@@ -32,6 +32,7 @@ from chaosctl.recording.records import EventRow, MessageRow, Operation
 from chaosctl.reports.screen.of_run import subject_of
 from chaosctl.reports.wording.fault_text import affected_nodes, name_and_kind
 from chaosctl.reports.wording.formatting import join_nonempty
+from chaosctl.reports.wording.record_ids import row_with_id
 from chaosctl.support.text import printable, printable_json, wrap_words
 from chaosctl.support.units import NS_PER_S
 
@@ -88,6 +89,7 @@ class _Formatter:
     """Formats rows as lines. It numbers the messages, so it must see all of them in order."""
 
     def __init__(self, recording: Recording) -> None:
+        self._recording = recording
         self._fault_names = {fault.occurrence: fault.name for fault in recording.faults}
         self._clients = {operation.client for operation in recording.operations}
         self._actor_columns = max([MIN_ACTOR_COLUMNS, *map(len, recording.info.nodes)])
@@ -110,7 +112,7 @@ class _Formatter:
             case MessageRow():
                 return self._departure(row) if row.status == "sent" else self._arrival(row)
             case Operation():
-                return _operation_entry(row)
+                return _operation_entry(row_with_id(self._recording, row))
             case FaultRow():
                 return _fault_entry(row)
             case EventRow():

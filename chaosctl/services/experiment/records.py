@@ -35,4 +35,6 @@ def record_checks(operations: Mapping[str, OperationTable], promises: Collection
         checks.append("no-resurrection")
     if derived_options(operations, promises)["retried"]:
         checks.append("at-most-once")
+    if "list" in operations:
+        checks.append("list-matches-reads")
     return checks

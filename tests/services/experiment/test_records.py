@@ -31,7 +31,7 @@ def script(*steps):
     [
         ((CREATE, READ), "", "linearizable unique-ids"),
         ((CREATE, READ, DELETE), 'expect.promise = "eventual"', "eventual-consistency unique-ids no-resurrection"),
-        (ALL, "", "linearizable unique-ids no-resurrection at-most-once"),
+        (ALL, "", "linearizable unique-ids no-resurrection at-most-once list-matches-reads"),
     ],
 )
 def test_the_operations_select_the_checks(operations, keys, checks):

@@ -17,6 +17,7 @@ from chaosctl.analysis.facts.registers import (
     stored_name,
     with_ancestors,
 )
+from chaosctl.analysis.facts.tombstones import TOMBSTONE
 from chaosctl.analysis.facts.values import hashable, hashable_set
 from chaosctl.analysis.facts.visibility.accesses import (
     Read,
@@ -35,7 +36,9 @@ from chaosctl.support.units import END_OF_TIME
 
 def with_reported_losses(recording: Recording, seen_by_clients: Visibility) -> Visibility:
     """Refine what clients saw with what the nodes report. This may change `unmerged` and `oldest_hidden` of reads."""
-    values_at_end = final_values(seen_by_clients.reads)
+    # No event says which values a delete has replaced, so only reads can show a loss on a deleted key.
+    deleted_keys = {write.key for write in seen_by_clients.writes if write.value == TOMBSTONE}
+    values_at_end = final_values([read for read in seen_by_clients.reads if read.key not in deleted_keys])
     if replacements := events_of(recording, Replaced):
         return _with_replacements(recording, seen_by_clients, replacements, values_at_end)
     return _with_discards(seen_by_clients, discarded_writes(recording), values_at_end)

@@ -1,0 +1,361 @@
+"""The checks of records that no register can express: their IDs, their repeated writes, and their list.
+
+`facts/records.py` describes the history. Lost and stale values are left to the checks of registers.
+"""
+
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterator
+from enum import Enum
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from chaosctl.analysis.checks.check import Timing
+from chaosctl.analysis.checks.evidence import caller_name, count_text, operation_evidence, value_text
+from chaosctl.analysis.checks.needs import CompleteRun, Sent
+from chaosctl.analysis.facts.phases import Phases
+from chaosctl.analysis.facts.records import RecordHistory, RecordIndex, id_in, records_of
+from chaosctl.analysis.facts.resurrections import may_read_stale
+from chaosctl.analysis.facts.tombstones import unjudged_records, value_found
+from chaosctl.analysis.facts.visibility.lag import settle_time_ns
+from chaosctl.analysis.facts.visibility.pages import (
+    PAGE_ADVICE,
+    USUAL_PAGE_SIZES,
+    is_cut_at_fault,
+    may_have_unread_pages,
+)
+from chaosctl.analysis.verdict.advice import too_few_final_reads, too_few_operations
+from chaosctl.analysis.verdict.result import Anomaly, CheckResult, Damage, Evidence, Rank, passed, untested, violated
+from chaosctl.recording.calls import Call, successful_calls
+from chaosctl.recording.files.verdict_document import Overdue
+from chaosctl.recording.recording import Recording
+
+# IDs.
+
+
+def judge_ids(recording: Recording) -> CheckResult:
+    """Return the result of `unique-ids` for records."""
+    holders_by_id = records_of(recording).holders
+    clashes = [clash for holders in holders_by_id.values() if (clash := _first_clash(holders))]
+    counts = {"ids": len(holders_by_id), "given_twice": len(clashes)}
+    if clashes:
+        first, second = min(clashes, key=lambda clash: clash[1].last.index)
+        why = f"Two records got the ID {value_text(id_in(first))}, although neither was deleted."
+        # The second record takes the place of the first, so this is as grave as a lost write.
+        times_ns = (create.ended_ns for _first, create in clashes)
+        damage = Damage.of_cases(times_ns, "ID", "given to two records", counted_as=("lost-writes",))
+        finding = violated(why, _create_evidence(first), _create_evidence(second), **counts)
+        return finding.about("record", id_in(first)).with_damage(damage)
+
+    record_count = sum(map(len, holders_by_id.values()))
+    if record_count < 2:
+        return too_few_operations(recording, "Nothing to check: only one record was created.", **counts)
+    why = f"No two of {record_count} records had the same ID at once."
+    if unjudged := unjudged_records(recording):
+        counts["unjudged_records"] = len(unjudged)
+        why += f" {len(unjudged)} are not judged, because a late update may have reached the next record with its ID."
+    return passed(why, **counts)
+
+
+def _first_clash(holders: list[tuple[RecordHistory, Call]]) -> tuple[Call, Call] | None:
+    """Return the creates of the first two records that had this ID at the same time."""
+    alive: list[tuple[RecordHistory, Call]] = []
+    for record, create in holders:
+        alive = [(other, its_create) for other, its_create in alive if not other.may_be_deleted_by(create)]
+        for _other, its_create in alive:
+            if not record.may_be_deleted_by(its_create):
+                return its_create, create
+        alive.append((record, create))
+    return None
+
+
+def _create_evidence(create: Call) -> Evidence:
+    created = f"{caller_name(create)} created {value_text(create.result[1])} through {create.node}"
+    return operation_evidence(create.last, f"{created}, and received ID {value_text(id_in(create))}")
+
+
+# Repeated writes.
+
+
+class _SecondEffect(NamedTuple):
+    """The proof that a repeated write took effect twice. Its last piece of evidence shows that."""
+
+    record: RecordHistory
+    evidence: list[Evidence]
+
+    @property
+    def time_ns(self) -> int:
+        return self.evidence[-1].time_ns or 0
+
+
+def judge_repeats(recording: Recording) -> CheckResult:
+    """Return the result of `at-most-once` for records."""
+    records = records_of(recording)
+    repeated: Counter[str] = Counter()
+    effects: defaultdict[str, list[_SecondEffect]] = defaultdict(list)
+    for value, record in records.by_value.items():
+        # A service may forget a request together with its record.
+        attempts = [call for call in record.attempts[value] if not record.may_be_deleted_by(call)]
+        if len(attempts) < 2 or all(call.outcome != "ok" for call in attempts):
+            continue
+        verb = "create" if value == record.name else "update"
+        repeated[verb] += 1
+        effect = _second_record(record, attempts) if verb == "create" else _second_update(recording, record, attempts)
+        if effect:
+            effects[verb].append(effect)
+
+    if not repeated:
+        return too_few_operations(recording, "No acknowledged write was sent twice.")
+    if not effects:
+        why = f"{count_text(repeated.total(), 'write')} sent again had no second effect."
+        return passed(why, repeated=repeated.total())
+    damages = [
+        Damage.of_cases((each.time_ns for each in cases), f"repeated {verb}", "applied twice", out_of=repeated[verb])
+        for verb, cases in effects.items()
+    ]
+    first = min((each for cases in effects.values() for each in cases), key=lambda each: each.time_ns)
+    why = f"A request for record {value_text(first.record.key)} was applied again, although it had the same {{id}}."
+    return violated(why, *first.evidence, repeated=repeated.total()).with_damage(*damages)
+
+
+def _second_record(record: RecordHistory, attempts: list[Call]) -> _SecondEffect | None:
+    creates = [call for call in record.creates_by_id.values() if call in attempts]
+    if len(creates) < 2:
+        return None
+    first, second = creates[:2]
+    repeat = f"{caller_name(second)} repeated that request, and received ID {value_text(id_in(second))}"
+    return _SecondEffect(record, [_create_evidence(first), operation_evidence(second.last, repeat)])
+
+
+def _second_update(recording: Recording, record: RecordHistory, attempts: list[Call]) -> _SecondEffect | None:
+    """Find a node that showed a newer value, and after a repeat the value of this update again.
+
+    With a fault in between, the newer value may have been lost instead, which other checks report.
+    """
+    if may_read_stale(recording.info) or record in unjudged_records(recording):
+        return None
+    value = attempts[0].invoked.value[1]
+    first = min((call for call in attempts if call.outcome == "ok"), key=lambda call: call.last.index)
+    newer_values = [each for each, calls in record.attempts.items() if calls[0].invoked.index > first.last.index]
+    sightings = [call for call in record.calls if call.outcome == "ok" and _shows_value(record, call)]
+    for read in (call for call in sightings if call.result[1] == value and call not in attempts):
+        earlier = [call for call in sightings if call.node == read.node and call.last.index < read.invoked.index]
+        newer = next((call for call in reversed(earlier) if call.result[1] in newer_values), None)
+        if newer and not _has_fault_between(recording, newer, read):
+            for repeat in attempts:
+                if _may_take_effect_between(repeat, newer, read):
+                    return _SecondEffect(record, _update_evidence(record, first, newer, repeat, read))
+    return None
+
+
+def _shows_value(record: RecordHistory, call: Call) -> bool:
+    """Return whether a success shows the value that the record had. That of a repeat may only be a stored response."""
+    if call.verb == "update":
+        return call is record.attempts[call.invoked.value[1]][0]
+    return call.verb == "read"
+
+
+def _has_fault_between(recording: Recording, first: Call, last: Call) -> bool:
+    faults = Phases.of(recording).faults
+    return any(fault.start_ns <= last.ended_ns and first.sent_ns <= fault.end_ns for fault in faults)
+
+
+def _may_take_effect_between(write: Call, first: Call, last: Call) -> bool:
+    has_ended_before = write.outcome == "ok" and write.last.index < first.invoked.index
+    return write.outcome != "fail" and not has_ended_before and write.invoked.index < last.last.index
+
+
+def _update_evidence(record: RecordHistory, first: Call, newer: Call, repeat: Call, read: Call) -> list[Evidence]:
+    name, value = f"record {value_text(record.key)}", value_text(first.result[1])
+    return [
+        operation_evidence(first.last, f"{caller_name(first)} updated {name} to {value} through {first.node}"),
+        operation_evidence(newer.last, f"{newer.node} had the newer value {value_text(newer.result[1])}"),
+        operation_evidence(repeat.invoked, f"{caller_name(repeat)} repeated the update to {value}"),
+        operation_evidence(read.last, f"{read.node} returned {value} for {name} again"),
+    ]
+
+
+# The list.
+
+
+class ListMatchesReads:
+    """At the end, the list of records has exactly the values that reads find, each once.
+
+    The usual cause of a violation is an index or a cache that a crash leaves behind the records. Values that no client
+    sent are ignored. So is the value of an indeterminate create, because no client has an ID with which to read it.
+
+    Clients list only at the end, because pages may skip and repeat records while they change. If the file has no `next`
+    and the list may be only the first page, the result is unknown.
+    """
+
+    anomaly = Anomaly("wrong list", is_main=False)
+    rank = Rank.DATA
+    timing = Timing.END_OF_RUN
+    needs = (Sent("list"), CompleteRun())
+
+    def judge(self, recording: Recording) -> CheckResult:
+        lists = {call.node: call for call in successful_calls(recording, "list", final=True)}
+        comparisons = [_compare(recording, call) for call in lists.values()]
+        if not any(each.reads for each in comparisons):
+            return too_few_final_reads(recording, "No final list could be compared with a final read.")
+
+        wrong = [each for each in comparisons if each.mismatches]
+        if proven := [each for each in wrong if not _may_be_page(recording, each)]:
+            return _report_list(recording, max(proven, key=lambda each: len(each.mismatches)))
+        if wrong:
+            size, lacking = len(wrong[0].call.result), len(wrong[0].mismatches)
+            why = f"The list may be only a first page, with {size} of {size + lacking} records."
+            return untested(why).with_advice(PAGE_ADVICE)
+        compared = max(len(each.reads) for each in comparisons)
+        return passed(f"The final list agrees with the reads of {count_text(compared, 'record')}.", records=compared)
+
+
+class _Kind(Enum):
+    """How a list differs from the reads, in the words of its damage."""
+
+    LACKING = "missing from the list"
+    OUTDATED = "listed with another value than a read returns"
+    EXTRA = "listed, although no read finds it"
+    REPEATED = "listed twice"
+
+
+class _Mismatch(NamedTuple):
+    record: RecordHistory
+    kind: _Kind
+    value: object
+
+
+class _Comparison(NamedTuple):
+    """One final list, the final reads with which it was compared, and how they differ."""
+
+    call: Call
+    reads: dict[RecordHistory, Call]
+    mismatches: list[_Mismatch]
+
+
+def _compare(recording: Recording, call: Call) -> _Comparison:
+    records = records_of(recording)
+    listed: defaultdict[RecordHistory | None, list[object]] = defaultdict(list)
+    for value in call.result:
+        listed[records.owner_of(value)].append(value)
+    reads = dict(_final_reads_at(recording, call.node))
+    found = {record: value_found(records, record, read) for record, read in reads.items()}
+    # If two records got one ID, the read of one finds the value of the other, and that is no fault of the list.
+    found_values = {value for value in found.values() if records.owner_of(value)}
+
+    mismatches = []
+    for record in records.by_name.values():
+        is_unread = record.key is not None and record not in reads
+        if not is_unread and (mismatch := _mismatch(records, record, listed[record], found.get(record), found_values)):
+            mismatches.append(mismatch)
+    return _Comparison(call, reads, mismatches)
+
+
+def _final_reads_at(recording: Recording, node: str) -> Iterator[tuple[RecordHistory, Call]]:
+    """Yield the last final read of each judged record at a node."""
+    unjudged = unjudged_records(recording)
+    for record in records_of(recording).by_name.values():
+        finals = [call for call in record.calls if call.invoked.final and call.outcome == "ok" and call.node == node]
+        if finals and record not in unjudged:
+            yield record, finals[-1]
+
+
+def _mismatch(
+    records: RecordIndex, record: RecordHistory, listed: list[object], found: object, found_values: set[object]
+) -> _Mismatch | None:
+    """Compare the listed values of a record with the value that its read has found."""
+    if repeats := [value for value, count in Counter(listed).items() if count > 1]:
+        return _Mismatch(record, _Kind.REPEATED, repeats[0])
+    extra = [value for value in listed if value not in found_values]
+    # An indeterminate create may have made a record with an unknown ID, even after the delete of the known one.
+    if any(call.outcome == "info" for call in record.creates) and (record.key is None or record.delete):
+        extra = [value for value in extra if value != record.name]
+    if records.owner_of(found) is record and found not in listed:
+        return _Mismatch(record, _Kind.OUTDATED, extra[0]) if extra else _Mismatch(record, _Kind.LACKING, found)
+    if extra:
+        return _Mismatch(record, _Kind.REPEATED if found in listed else _Kind.EXTRA, extra[0])
+    return None
+
+
+def _may_be_page(recording: Recording, comparison: _Comparison) -> bool:
+    """Return whether a list only lacks records, and these may be on later pages (`visibility/pages.py`)."""
+    call, reads, mismatches = comparison
+    if not (may_have_unread_pages(recording) and call.result) or any(
+        each.kind is not _Kind.LACKING for each in mismatches
+    ):
+        return False
+    if len(call.result) in USUAL_PAGE_SIZES:
+        return True
+    records = records_of(recording)
+    lacking = {each.record for each in mismatches}
+    shown = {record for value in call.result if (record := records.owner_of(value)) and record in reads}
+
+    def create_of(record: RecordHistory) -> Call:
+        return record.creates[0]
+
+    def last_write_of(record: RecordHistory) -> Call:
+        return record.attempts[reads[record].result[1]][0]
+
+    for write_of in (create_of, last_write_of):
+        shown_writes, lacking_writes = list(map(write_of, shown)), list(map(write_of, lacking))
+        if _are_apart(shown_writes, lacking_writes):
+            return not is_cut_at_fault(recording, shown_writes, lacking_writes)
+    return _are_apart_by(shown, lacking, _id_as_text) or _are_apart_by(shown, lacking, _id_as_number)
+
+
+def _are_apart(first: list[Call], second: list[Call]) -> bool:
+    """Return whether all calls of one list may have taken effect before all of the other."""
+
+    def may_precede(older: list[Call], newer: list[Call]) -> bool:
+        ends = [call.last.index for call in newer if call.outcome == "ok"]
+        return not ends or all(call.invoked.index < min(ends) for call in older)
+
+    return may_precede(first, second) or may_precede(second, first)
+
+
+def _are_apart_by(
+    shown: set[RecordHistory], lacking: set[RecordHistory], order: Callable[[RecordHistory], tuple[int, str]]
+) -> bool:
+    return max(map(order, shown)) < min(map(order, lacking)) or max(map(order, lacking)) < min(map(order, shown))
+
+
+def _id_as_text(record: RecordHistory) -> tuple[int, str]:
+    return 0, next(iter(record.creates_by_id))
+
+
+def _id_as_number(record: RecordHistory) -> tuple[int, str]:
+    """Shorter numbers are smaller."""
+    text = next(iter(record.creates_by_id))
+    return len(text), text
+
+
+def _report_list(recording: Recording, comparison: _Comparison) -> CheckResult:
+    call, reads, mismatches = comparison
+    counts = Counter(each.kind for each in mismatches)
+    damages = [Damage(count, "record", kind.value) for kind, count in counts.most_common()]
+    record, kind, value = next(each for each in mismatches if each.kind.value == damages[0].effect)
+    name = f"value {value_text(value)}" if record.key is None else f"record {value_text(record.key)}"
+    listing = {
+        _Kind.LACKING: f"{call.node} served the list without {name}",
+        _Kind.REPEATED: f"{call.node} listed {name} twice",
+    }.get(kind, f"{call.node} listed {value_text(value)}")
+
+    evidence = []
+    if read := reads.get(record):
+        found = "nothing" if read.result[1] is None else value_text(read.result[1])
+        evidence.append(operation_evidence(read.last, f"{read.node} returned {found} for {name}"))
+    else:
+        evidence.append(operation_evidence(record.creates[-1].last, f"{record.creates[-1].node} rejected {name}"))
+    why = f"The final list disagrees with the reads in {count_text(len(mismatches), 'record')}: {listing}."
+    finding = violated(why, *evidence, operation_evidence(call.last, listing), wrong=len(mismatches))
+    finding = finding.with_damage(*damages)
+    if _Kind.REPEATED in counts:
+        return finding
+    # An index may lag behind the records, so it gets the time that a replica would get.
+    changed_ns = min(_last_change_ns(each.record) for each in mismatches)
+    return replace(finding, overdue=Overdue(changed_ns, (call.node,), settle_time_ns(recording), call.sent_ns))
+
+
+def _last_change_ns(record: RecordHistory) -> int:
+    writes = [attempts[0] for attempts in record.attempts.values()]
+    return max(call.ended_ns for call in [*writes, record.delete] if call)

@@ -1,0 +1,158 @@
+"""Finds the records, keys and elements that a read returned after their delete was acknowledged.
+
+A read *revives* a value if it began after an acknowledged delete, and that delete certainly came after the write of the
+value. A register alone would miss some of these, because it lets an update that races with the delete come last.
+
+A system that may serve stale reads is judged only by its final reads. Its delete also need not cover a write that the
+deleting node has never seen:
+
+    write 7 at n1    n2 reads 7    delete at n2    final read 7      7 came back
+    write 7 at n1                  delete at n2    final read 7      allowed: either may win
+"""
+
+from collections import defaultdict
+from collections.abc import Hashable
+from typing import NamedTuple
+
+from chaosctl.analysis.facts.phases import Phases
+from chaosctl.analysis.facts.values import hashable_set
+from chaosctl.analysis.facts.visibility import visibility_of
+from chaosctl.analysis.facts.visibility.accesses import Read, Visibility, Write, accesses_of, last_final_reads
+from chaosctl.recording.recording import Recording, RunInfo, cached_per_recording
+from chaosctl.support.units import END_OF_TIME
+
+
+class Resurrection(NamedTuple):
+    """An acknowledged delete, and the later reads that returned what it had deleted."""
+
+    delete: Write
+    reads: list[Read]
+    proof: Read | None
+    """The first of them that shows that the value came back. None if the delete may only have been late."""
+
+
+class Resurrections(NamedTuple):
+    """What became of the deletes of a run."""
+
+    compared_count: int
+    """How many acknowledged deletes a read could have contradicted."""
+    cases: list[Resurrection]
+    undone_writes: set[Write]
+    """The deletes whose value came back, and the other writes to their registers, which went with them."""
+
+
+def may_read_stale(info: RunInfo) -> bool:
+    """Return whether a read before the final ones may miss a delete."""
+    return info.contract.allows_stale_reads or "eventual" in info.contract.promises
+
+
+@cached_per_recording
+def resurrections_of(recording: Recording) -> Resurrections:
+    """Compare each acknowledged delete, or removal from a set, with the later reads."""
+    info = recording.info
+    visibility = visibility_of(recording) if info.data_type else Visibility(*accesses_of(recording), lost=set())
+    deletes = [write for write in visibility.writes if _is_delete(info, write) and write.call.outcome == "ok"]
+    keys = _deleted_keys(recording, visibility, deletes)
+
+    compared_count = 0
+    cases: dict[tuple[Hashable, Hashable], Resurrection] = {}  # Of two deletes of one thing, the first is the example.
+    for delete in deletes:
+        key = keys[delete.key]
+        values = key.values_deleted_by(delete)
+        later_reads = [read for read in key.deciding_reads() if delete.ack_index < read.invocation_index]
+        compared_count += bool(values and later_reads)
+        if any(not values.isdisjoint(key.returned[read]) for read in later_reads):
+            reviving = [read for read in key.reads_after(delete) if not values.isdisjoint(key.returned[read])]
+            case = Resurrection(delete, reviving, key.proof_of_return(delete, values, reviving))
+            cases.setdefault((delete.key, delete.value), case)
+    undone = {case.delete for case in cases.values() if case.proof}
+    if info.data_type in ("register", "records"):
+        revived_keys = {delete.key for delete in undone}
+        undone = {write for write in visibility.writes if write.key in revived_keys}
+    return Resurrections(compared_count, list(cases.values()), undone)
+
+
+def _deleted_keys(recording: Recording, visibility: Visibility, deletes: list[Write]) -> dict[Hashable, "_Key"]:
+    keys = {delete.key: _Key(recording) for delete in deletes}
+    for write in visibility.writes:
+        if write.key in keys and write.may_have_happened and not _is_delete(recording.info, write):
+            keys[write.key].writes_by_value[write.value].append(write)
+    for read in visibility.reads:
+        if read.key in keys:
+            keys[read.key].add_read(read)
+    return keys
+
+
+def _is_delete(info: RunInfo, write: Write) -> bool:
+    return info.verb_of(write.call.invoked.f) in ("delete", "remove")
+
+
+class _Key:
+    """The reads of one register or set, and its writes other than deletes."""
+
+    def __init__(self, recording: Recording) -> None:
+        self.recording = recording
+        self.info = recording.info
+        self.writes_by_value: defaultdict[Hashable, list[Write]] = defaultdict(list)
+        self.returned: dict[Read, set[Hashable]] = {}
+
+    def add_read(self, read: Read) -> None:
+        self.returned[read] = hashable_set(read.values)
+
+    def deciding_reads(self) -> list[Read]:
+        """Return the reads that must reflect every earlier delete."""
+        reads = list(self.returned)
+        finals = last_final_reads(reads)  # Final reads that lag are repeated.
+        if may_read_stale(self.info):
+            return finals
+        return [read for read in reads if not read.call.invoked.final] + finals
+
+    def reads_after(self, delete: Write) -> list[Read]:
+        return [read for read in self.returned if delete.ack_index < read.invocation_index]
+
+    def values_deleted_by(self, delete: Write) -> set[Hashable]:
+        """Return the values that no read may return after this delete."""
+        if self.info.verb_of(delete.call.invoked.f) == "remove":
+            # A removal may cover only one of several adds, as in an observed-remove set.
+            adds = self.writes_by_value.get(delete.value, [])
+            is_sent_before = len(adds) == 1 and adds[0].invocation_index < delete.invocation_index
+            return {delete.value} if is_sent_before and self._has_reached(adds[0], delete) else set()
+        return {
+            value
+            for value, writes in self.writes_by_value.items()
+            if self._all_precede(writes, delete) and all(self._has_reached(write, delete) for write in writes)
+        }
+
+    def _all_precede(self, writes: list[Write], delete: Write) -> bool:
+        if self.info.workload_options.get("update_refuses_deleted"):
+            return True  # An update that came after the delete would have had no effect.
+        if all(write.ack_index < delete.invocation_index for write in writes):
+            return True
+        return len(writes) == 1 and bool(self._nodes_that_returned(writes[0], delete))
+
+    def _has_reached(self, write: Write, delete: Write) -> bool:
+        """Return whether the node of a delete knew of a write. It knew of a create, or it would have had no ID."""
+        if not may_read_stale(self.info) or self.info.service.shares_database:
+            return True
+        if self.info.verb_of(write.call.invoked.f) == "create" or write.call.node == delete.call.node:
+            return True
+        return delete.call.node in self._nodes_that_returned(write, delete)
+
+    def _nodes_that_returned(self, write: Write, delete: Write) -> set[str]:
+        """Return the nodes that had returned the value of a write before a delete was sent."""
+        reads = (read for read, values in self.returned.items() if write.value in values)
+        return {read.call.node for read in reads if read.call.last.index < delete.invocation_index}
+
+    def proof_of_return(self, delete: Write, values: set[Hashable], reviving: list[Read]) -> Read | None:
+        """Return the first read that is more than late: after a miss at its node, after a new fault, or at the end."""
+        gone_indexes: dict[str, int] = {}
+        for read in self.reads_after(delete):
+            if values.isdisjoint(self.returned[read]):
+                gone_indexes.setdefault(read.call.node, read.call.last.index)
+        starts_ns = (fault.start_ns for fault in Phases.of(self.recording).faults)
+        fault_ns = min((start_ns for start_ns in starts_ns if start_ns >= delete.call.ended_ns), default=END_OF_TIME)
+        for read in reviving:
+            was_gone = gone_indexes.get(read.call.node, END_OF_TIME) < read.invocation_index
+            if was_gone or fault_ns < read.call.sent_ns or read.call.invoked.final:
+                return read
+        return None

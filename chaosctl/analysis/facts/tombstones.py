@@ -1,0 +1,191 @@
+"""Restates a history with records or deletes as one of plain registers, so that the rules for registers apply to it.
+
+    create 7, ok with ID 16    update to 8, ok    delete, ok          read, missing
+    write 7 to 16              write 8 to 16      write "(deleted)"   read "(deleted)"
+
+Five rules do that. A key-value store needs only the first.
+
+1. A delete writes the *tombstone*. A miss reads the tombstone if a delete that may have taken effect was sent before
+   the read ended, and otherwise null. An update or a delete that finds nothing is such a read, and no write.
+2. A service may use the ID of a deleted record again. So if one of two records with an ID may be deleted, the value of
+   the other is a miss.
+3. An acknowledged update that ended after the delete was sent is indeterminate, because many services acknowledge an
+   update of nothing.
+4. All attempts of a write are one write, from the first request to the first success. A failed attempt leaves an
+   indeterminate write indeterminate.
+5. If the run saw an ID used again, an update that was unfinished at the delete of its record may have reached the next
+   record with that ID. So neither its record nor the later holders of the ID are judged.
+
+Rows keep their index, time and operation name, so evidence still cites the recorded history.
+"""
+
+import dataclasses
+from collections import defaultdict
+from collections.abc import Hashable, Iterator
+from operator import attrgetter
+
+from msgspec.structs import replace
+
+from chaosctl.analysis.facts.records import RecordHistory, RecordIndex, records_of
+from chaosctl.analysis.facts.registers import is_key_value_pair
+from chaosctl.analysis.facts.values import hashable
+from chaosctl.node.messages import ErrorCode, error_name
+from chaosctl.recording.calls import Call, calls_of
+from chaosctl.recording.recording import Recording, RunInfo, cached_per_recording
+from chaosctl.recording.records import Operation, Outcome
+from chaosctl.recording.semantics import VERBS, Semantics
+from chaosctl.support.units import END_OF_TIME
+
+TOMBSTONE = "(deleted)"
+"""The value that a delete writes."""
+
+MISSING = error_name(ErrorCode.KEY_DOES_NOT_EXIST)
+"""The error of an update or a delete that found nothing."""
+
+OUTCOMES_BY_EFFECT = ("ok", "info", "fail")
+"""Of several attempts, the one with the first of these outcomes says what became of their write."""
+
+
+@cached_per_recording
+def as_registers(recording: Recording) -> Recording:
+    """Return the recording with only reads and writes of registers, or unchanged if it has no records or deletes."""
+    info = recording.info
+    if info.data_type == "records":
+        rows = _rows_of_records(recording)
+    elif info.data_type == "register" and calls_of(recording, "delete"):
+        rows = _rows_of_keys(recording)
+    else:
+        return recording
+    assert info.semantics is not None, "only a declaration gives a data type"
+    as_writes = dict.fromkeys(("create", "update", "delete"), "write")
+    verbs = {name: as_writes.get(verb, verb) for name, verb in info.semantics.verbs.items() if verb != "list"}
+    semantics = Semantics("register", verbs, info.semantics.is_keyed)
+    operations = sorted(rows, key=attrgetter("index"))
+    return dataclasses.replace(recording, operations=operations, info=replace(info, semantics=semantics))
+
+
+# Key-value stores.
+
+
+def _rows_of_keys(recording: Recording) -> Iterator[Operation]:
+    """Apply rule 1. A key may be deleted several times, and be written again."""
+    info = recording.info
+    is_keyed = info.semantics is None or info.semantics.is_keyed
+    calls_by_key: defaultdict[Hashable, list[Call]] = defaultdict(list)
+    for call in calls_of(recording, *VERBS["register"]):
+        if is_keyed and not is_key_value_pair(call.invoked.value):
+            yield from call.rows  # The decoder reports it.
+        else:
+            calls_by_key[hashable(call.invoked.value[0] if is_keyed else None)].append(call)
+    for calls in calls_by_key.values():
+        yield from _rows_of_key(info, calls, is_keyed=is_keyed)
+
+
+def _rows_of_key(info: RunInfo, calls: list[Call], *, is_keyed: bool) -> Iterator[Operation]:
+    def on_key(value: object) -> object:
+        return [calls[0].invoked.value[0], value] if is_keyed else value
+
+    changes = [call for call in calls if call.verb != "read" and call.outcome != "fail"]
+    deletes = [call for call in changes if call.verb == "delete"]
+    delete_sent_index = min((call.invoked.index for call in deletes), default=END_OF_TIME)
+    changed_index = min((call.last.index for call in changes if call.outcome == "ok"), default=END_OF_TIME)
+    for call in calls:
+        is_empty_read = call.verb == "read" and call.outcome == "ok" and call.result == on_key(None)
+        if is_empty_read or (call.verb == "delete" and call.error == MISSING):
+            if call.last.index < delete_sent_index:
+                yield from _as_read(info, call, on_key(None), on_key(None))
+            elif changed_index < call.invoked.index:  # Or else it may show the initial state too, and proves nothing.
+                yield from _as_read(info, call, on_key(None), on_key(TOMBSTONE))
+        elif call.verb == "delete":
+            yield from _as_write(call, call, call.outcome, on_key(TOMBSTONE))
+        else:
+            yield from call.rows
+
+
+# Records.
+
+
+def _rows_of_records(recording: Recording) -> Iterator[Operation]:
+    records = records_of(recording)
+    unjudged = unjudged_records(recording)
+    for record in records.by_name.values():
+        if record.key is not None and record not in unjudged:
+            yield from _reads_of_record(recording.info, records, record)
+            yield from _writes_of_record(record)
+
+
+def _reads_of_record(info: RunInfo, records: RecordIndex, record: RecordHistory) -> Iterator[Operation]:
+    for call in record.calls:
+        if call.verb == "read" and call.outcome != "ok":
+            yield from (replace(row, value=[record.key, None]) for row in call.rows)
+        elif call.verb == "read" or (call.verb != "create" and call.error == MISSING):
+            value = value_found(records, record, call)
+            if value is None and record.may_be_deleted_by(call):
+                value = TOMBSTONE
+            yield from _as_read(info, call, [record.key, None], [record.key, value])
+
+
+def value_found(records: RecordIndex, record: RecordHistory, read: Call) -> object:
+    """Return what a read has found of its record, or None for a miss (rule 2)."""
+    value = read.result[1] if read.outcome == "ok" else None
+    owner = records.owner_of(value)
+    if owner is None or owner is record:
+        return value
+    is_earlier_holder = owner.may_be_deleted_by(read) and owner.creates_by_id.keys() & record.creates_by_id.keys()
+    return None if record.may_be_deleted_by(read) or is_earlier_holder else value
+
+
+def _writes_of_record(record: RecordHistory) -> Iterator[Operation]:
+    """Apply rules 3 and 4, and write the tombstone."""
+    for value, all_attempts in record.attempts.items():
+        attempts = [call for call in all_attempts if value == record.name or call.error != MISSING]
+        if not attempts:
+            continue
+        deciding = min(attempts, key=lambda call: (OUTCOMES_BY_EFFECT.index(call.outcome), call.last.index))
+        has_raced = deciding.outcome == "ok" and record.may_be_deleted_by(deciding)
+        yield from _as_write(attempts[0], deciding, "info" if has_raced else deciding.outcome, [record.key, value])
+    if record.delete:
+        yield from _as_write(record.delete, record.delete, record.delete.outcome, [record.key, TOMBSTONE])
+
+
+@cached_per_recording
+def unjudged_records(recording: Recording) -> set[RecordHistory]:
+    """Return the records that rule 5 leaves out."""
+    all_holders = records_of(recording).holders.values()
+    unjudged: set[RecordHistory] = set()
+    if all(len(holders) == 1 for holders in all_holders):
+        return unjudged
+    for holders in all_holders:
+        for record, _create in holders:
+            if record.delete and _has_update_in_flight(record, record.delete):
+                unjudged.add(record)
+                unjudged.update(other for other, create in holders if record.may_be_deleted_by(create))
+    return unjudged
+
+
+def _has_update_in_flight(record: RecordHistory, delete: Call) -> bool:
+    updates = [call for value, attempts in record.attempts.items() if value != record.name for call in attempts]
+    return any(
+        call.outcome == "info" or (call.outcome == "ok" and call.last.index > delete.invoked.index) for call in updates
+    )
+
+
+# The rows of a register.
+
+
+def _as_read(info: RunInfo, call: Call, argument: object, result: object) -> Iterator[Operation]:
+    """Yield the rows of a call as those of a successful read."""
+    verbs = info.semantics.verbs if info.semantics else {}
+    names = [name for name in (call.invoked.f, *verbs) if info.verb_of(name) == "read"]
+    for name in names[:1]:  # Without any operation that reads, nothing is compared.
+        yield replace(call.invoked, f=name, value=argument)
+        yield replace(call.last, f=name, type="ok", value=result, error=None, status=0, refused=False)
+
+
+def _as_write(first: Call, last: Call, outcome: Outcome, argument: object) -> Iterator[Operation]:
+    """Yield the rows of one write, from the request of the `first` attempt to the response of the `last`."""
+    # The client of the first attempt may have sent other operations since, so several attempts get a process apart.
+    process = first.invoked.process if first is last else -1 - first.invoked.index
+    yield replace(first.invoked, value=argument, process=process)
+    if last.completed:
+        yield replace(last.completed, type=outcome, value=argument, process=process)

@@ -1,0 +1,161 @@
+"""Key-value stores and single sets that delete, and sets whose reads may be only a first page."""
+
+from random import Random
+
+import pytest
+
+from chaosctl.analysis.metrics.consistency import lost_writes
+from chaosctl.recording.semantics import Semantics
+from tests.analysis.checks.record_histories import FINAL_READS_MS
+from tests.analysis.checks.recording_builder import RecordingBuilder
+
+STORE = Semantics("register", {"get": "read", "put": "write", "drop": "delete"})
+SET = Semantics.with_usual_names("set", is_keyed=False)
+
+
+def store_run(text: str, **info_fields) -> RecordingBuilder:
+    """Parse consecutive operations on one key, such as "put 7; drop info; get 7 @n2; final". A bare read is a miss."""
+    run = RecordingBuilder(semantics=STORE, nodes=2, **info_fields)
+    for number, clause in enumerate(text.split(";")):
+        f, *words = clause.split()
+        value = next((int(word) for word in words if word.isdigit()), None)
+        node = next((word[1:] for word in words if word.startswith("@")), "n1")
+        outcome = "info" if "info" in words else "ok"
+        if "missing" in words:
+            outcome = "fail:key-does-not-exist"
+        is_final = f == "final"
+        begin_ms = 20 * number + FINAL_READS_MS * is_final
+        row = {"value": [1, value if f == "put" else None], "result": [1, value], "node": node, "final": is_final}
+        run.call("get" if is_final else f, begin_ms, begin_ms + 10, outcome, **row)
+    return run
+
+
+@pytest.mark.parametrize(
+    ("history", "linearizable", "no_resurrection", "lost"),
+    [
+        ("put 7; drop; get; final", "pass", "pass", 0),
+        ("put 7; drop; put 8; get 8; drop; final", "pass", "pass", 0),
+        ("put 7; drop; put 7; final 7", "pass", "unknown", 0),
+        ("put 7 info; drop; final 7", "pass", "unknown", 0),
+        ("put 7; drop info; final 7", "pass", "unknown", 0),
+        ("put 7; drop; drop missing; final", "pass", "pass", 0),
+        ("put 7; drop; final 7", "fail", "fail", 1),
+        ("put 7 info; get 7; drop; final 7", "fail", "fail", 0),
+        ("put 7; drop missing; final", "fail", "unknown", 1),
+    ],
+)
+def test_a_delete_is_a_write_of_nothing(history, linearizable, no_resurrection, lost):
+    run = store_run(history)
+    assert run.check("linearizable").result == linearizable
+    assert run.check("no-resurrection").result == no_resurrection
+    assert lost_writes(run.recording()).lost_count == lost
+
+
+def test_a_write_after_a_delete_can_be_lost():
+    run = store_run("put 7; drop; put 8; final")
+    assert run.check("linearizable").result == "fail"
+    assert lost_writes(run.recording()).lost_count == 1
+
+
+@pytest.mark.parametrize(
+    ("history", "verdict"),
+    [
+        ("put 7; drop; get 7 @n2; final; final @n2", "pass"),
+        ("put 7; drop; final 7; final 7 @n2", "fail"),
+        ("put 7 @n2; get 7; drop; final 7; final 7 @n2", "fail"),
+        ("put 7 @n2; drop; final 7; final 7 @n2", "unknown"),
+    ],
+)
+def test_an_eventual_delete_covers_what_its_node_has_seen(history, verdict):
+    assert store_run(history, promises=("eventual",)).check("no-resurrection").result == verdict
+
+
+@pytest.mark.thorough
+def test_a_correct_store_passes_however_its_deletes_overlap():
+    for seed in range(300):
+        random = Random(seed)
+        run = RecordingBuilder(semantics=STORE, nodes=1)
+        state = None
+        for number in range(8):  # Each takes effect at its own instant, and overlaps those around it.
+            f = random.choice(("get", "put", "drop"))
+            outcome = random.choice(("ok", "ok", "info"))
+            if f == "drop" and state is None and random.getrandbits(1):
+                outcome = "fail:key-does-not-exist"
+            if f != "get" and (outcome == "ok" or random.getrandbits(1)):
+                state = number if f == "put" else None
+            argument = [1, number if f == "put" else None]
+            begin_ms, end_ms = 100 + 10 * number - random.uniform(0, 40), 100 + 10 * number + random.uniform(0, 40)
+            run.call(f, begin_ms, end_ms, outcome, value=argument, result=[1, state] if f == "get" else argument)
+        run.call("get", FINAL_READS_MS, FINAL_READS_MS + 1, value=[1, None], result=[1, state], final=True)
+        for check in ("linearizable", "eventual-consistency", "no-resurrection", "durability"):
+            assert run.check(check).result != "fail", (seed, check)
+
+
+@pytest.mark.parametrize(
+    ("removal", "final", "failed"),
+    [
+        ("ok", [2], set()),
+        ("info", [2], set()),
+        ("info", [1, 2], set()),
+        ("ok", [1, 2], {"no-resurrection", "set-no-stale-reads", "durability"}),
+        ("fail", [2], {"set-full", "set-no-stale-reads", "durability"}),
+        ("ok", [], {"set-full", "set-no-stale-reads", "durability"}),
+    ],
+)
+def test_a_single_set_may_remove(removal, final, failed):
+    run = RecordingBuilder(semantics=SET, nodes=1)
+    run.then("add", value=1, result=1).then("add", value=2, result=2).then("remove", removal, value=1, result=1)
+    run.call("read", FINAL_READS_MS, FINAL_READS_MS + 1, result=final, final=True)
+    checks = ("set-full", "set-no-stale-reads", "no-resurrection", "durability")
+    assert {name for name in checks if run.check(name).result == "fail"} == failed
+
+
+def growing_set(returned, crash_after: int, *, follows_pages: bool = False) -> RecordingBuilder:
+    """Add 0 to 39, and read after each. `returned` says what a read returns of the elements so far."""
+    run = RecordingBuilder(
+        semantics=SET, nodes=1, subject_kind="service", workload_options={"follows_pages": follows_pages}
+    )
+    for element in range(40):
+        run.call("add", 100 * element, 100 * element + 10, value=element, result=element)
+        run.call("read", 100 * element + 20, 100 * element + 30, result=returned(list(range(element + 1))))
+    run.fault(100 * crash_after + 50, 100 * crash_after + 60, kind="crash", targets=["n1"])
+    return run.call("read", FINAL_READS_MS, FINAL_READS_MS + 1, result=returned(list(range(40))), final=True)
+
+
+@pytest.mark.parametrize(
+    ("returned", "crash_after"),
+    [
+        (lambda elements: elements[:7], 20),
+        (lambda elements: elements[:27], 20),
+        (lambda elements: elements[-7:], 20),
+        (lambda elements: elements[-7:], 32),
+        (lambda elements: sorted(elements, key=lambda element: element * 17 % 41)[:12], 20),
+        (lambda elements: elements[:20], 19),
+    ],
+)
+def test_the_first_page_of_a_set_is_no_loss(returned, crash_after):
+    run = growing_set(returned, crash_after)
+    for check in ("set-full", "set-no-stale-reads"):
+        assert run.check(check).result == "unknown"
+        assert "`next`" in run.check(check).why
+    assert run.check("durability").result == "unknown"
+    assert lost_writes(run.recording()).lost_count == 0
+
+
+@pytest.mark.parametrize(
+    ("returned", "crash_after", "lost"),
+    [
+        (lambda elements: elements[:17], 16, 23),  # It drops every write after the crash.
+        (lambda elements: elements if len(elements) <= 20 else elements[20:], 19, 20),  # The crash erases all.
+        (lambda elements: elements if len(elements) <= 20 else elements[:10] + elements[20:], 19, 10),
+        (lambda elements: [element for element in elements if element % 4 != 3], 19, 10),
+    ],
+)
+def test_a_set_that_drops_writes_is_no_page(returned, crash_after, lost):
+    run = growing_set(returned, crash_after)
+    assert run.check("set-full").result == "fail"
+    assert lost_writes(run.recording()).lost_count == lost
+
+
+def test_a_read_of_all_pages_shows_a_loss():
+    assert growing_set(lambda elements: elements[:7], 20, follows_pages=True).check("set-full").result == "fail"
