@@ -140,6 +140,14 @@ class Example:
 
 
 EXAMPLES = {
+    "records": Example(
+        "notes",
+        ("notes.py", "notes.toml", "log-deletes.toml"),
+        "In this service, deleted notes come back after a restart.\n"
+        "  Find the bug:  chaosctl run notes.toml\n"
+        "  The fix:       log-deletes.toml starts the service with --log-deletes.\n"
+        "  Test the fix:  chaosctl run log-deletes.toml",
+    ),
     "service": Example(
         "kvd",
         ("kvd.py", "kvd.toml", "majority.toml"),
