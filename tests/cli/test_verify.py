@@ -55,7 +55,7 @@ def test_pass_says_how_far_it_holds():
     stdout_of("verify tcc.toml")
     stdout_of("report --html")
 
-    document = json.loads(Path("results/tcc/verify/verify.json").read_text())
+    document = json.loads(stdout_of("report --json tcc"))
     assert [bounds["operations"] for bounds in document["finished"]] == [1]
     for report in (stdout_of("report --all tcc"), Path("results/tcc/verify/verify.html").read_text()):
         for words in ("transfer", "atomic-commit", "progress", "Stalls were not tried"):
