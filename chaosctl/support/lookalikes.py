@@ -66,13 +66,25 @@ def lookalike_advice(text: str) -> str:
     return "".join(f" {_advice(character)}" for character in lookalikes_in(text)[:MAX_NAMED_CHARACTERS])
 
 
+def foreign_letter_advice(text: str) -> str:
+    """Name the only letter of another alphabet in an ASCII text, such as a Cyrillic letter that looks like c, or ""."""
+    letters = [character for character in text if character.isalpha() and not with_ascii_twins(character).isascii()]
+    if len(letters) != 1 or not re.search("[A-Za-z0-9]", text):
+        return ""
+    return f" It has the letter {letters[0]} ({_name_of(letters[0])}), which is not ASCII."
+
+
 def without_strings(line: str, pattern: str = _STRING) -> str:
     """Return a line with spaces in place of its quoted strings, in which any character is legitimate."""
     return re.sub(pattern, lambda match: " " * len(match[0]), line)
 
 
+def _name_of(character: str) -> str:
+    return f"U+{ord(character):04X} {unicodedata.name(character, '')}".rstrip()
+
+
 def _advice(character: str) -> str:
-    name = f"U+{ord(character):04X} {unicodedata.name(character, '')}".rstrip()
+    name = _name_of(character)
     match ascii_twin(character):
         case "":
             return f"Delete the invisible character {name}."

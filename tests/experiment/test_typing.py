@@ -107,3 +107,20 @@ def test_a_threshold_may_have_the_signs_that_reports_print(sign, plain, space):
 )
 def test_a_value_that_toml_cannot_read_gets_its_right_spelling(line, right):
     assert right in error_of(line).what
+
+
+@pytest.mark.parametrize(
+    ("text", "cause"),
+    [
+        (typed(RAFT + 'faults = [{ kind = "@rash" }]', "CYRILLIC SMALL LETTER ES"), "U+0441"),
+        (typed(RAFT + 'duration = "3@"', "CYRILLIC SMALL LETTER ES"), "U+0441"),
+        (RAFT + 'expect.thresholds = ["downtime &lt; 2s"]', '"downtime < 2s"'),
+        (RAFT + 'expect.thresholds = ["downtime < 2,5s"]', "2.5"),
+        (f"Here you go:\n```toml\n{RAFT}```", "Markdown"),
+        ("{\\rtf1\\ansi\n" + RAFT, "plain text"),
+    ],
+)
+def test_what_a_keyboard_or_another_program_has_done_is_named(text, cause):
+    with pytest.raises(BadInput) as raised:
+        load(text, catalogue())
+    assert cause in raised.value.diagnostics[0].what

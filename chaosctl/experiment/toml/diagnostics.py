@@ -7,12 +7,14 @@ A check reports an error by its key path, and this module finds the source line 
 One mistake should give one message. So later checks ask `has_error_at`, and skip what is already reported.
 """
 
+import html
+import re
 from collections.abc import Mapping
 from dataclasses import replace
 
 from chaosctl.experiment.toml.positions import KeyPath, Positions, Span, path_text
 from chaosctl.support.errors import BadInput, Diagnostic
-from chaosctl.support.lookalikes import lookalike_advice, with_ascii_twins
+from chaosctl.support.lookalikes import foreign_letter_advice, lookalike_advice, with_ascii_twins
 
 MAX_DIAGNOSTICS = 100
 """Further errors are only counted. A file with this many is probably not an experiment."""
@@ -134,13 +136,13 @@ class Diagnostics:
         path = self._without_expansion(self.as_written(path))
         override = self._override_of(path)
         if override is not None:
-            return diagnostic_without_line(f"--set {override}", _with_lookalikes(message, override), path)
+            return diagnostic_without_line(f"--set {override}", _with_typing_advice(message, override), path)
         span = self._closest_span(path, at_key=at_key)
         if span is None:
             return diagnostic_without_line(self.file, message, path)
         written = "".join(self.lines[span.line - 1 : span.line])[span.column - 1 :][: span.width]
         if written.startswith(('"', "'")):
-            message = _with_lookalikes(message, written)
+            message = _with_typing_advice(message, written)
         return self._diagnostic_at_span(span, path_text(path), message)
 
     def _at_table_of_default(self, path: KeyPath, message: str) -> tuple[KeyPath, str]:
@@ -202,10 +204,17 @@ def diagnostic_without_line(source: str, message: str, path: KeyPath = ()) -> Di
     return Diagnostic(source, line=0, column=0, path=path_text(path), what=message)
 
 
-def _with_lookalikes(message: str, written: str) -> str:
-    """Name the characters that only look like ASCII in a rejected text, unless that is prose in another script."""
-    if message and with_ascii_twins(written).isascii():
-        return message + lookalike_advice(written)
+def _with_typing_advice(message: str, written: str) -> str:
+    """Add what keyboards and web pages may have done to a rejected text."""
+    if not message:
+        return message
+    if with_ascii_twins(written).isascii():  # Otherwise it is prose in another script.
+        message += lookalike_advice(written)
+    message += foreign_letter_advice(written)
+    if (plain := html.unescape(written)) != written:
+        message += f" It is escaped for HTML, so write {plain}."
+    if number := re.search(r"\d+,\d{1,2}(?![\d,])", written):
+        message += f" Write {number[0].replace(',', '.')} with a decimal point."
     return message
 
 

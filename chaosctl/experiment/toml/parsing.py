@@ -162,7 +162,7 @@ def _report_syntax_error(error: str, diagnostics: Diagnostics) -> None:
         span = Span(line, _column_of(culprits[0], text), width=1)
         diagnostics.add_at(span, f"is not TOML.{lookalike_advice(culprits)}")
         return
-    advice = _advice(problem, line, column, diagnostics.lines)
+    advice = _wrapping_advice(diagnostics.lines) or _advice(problem, line, column, diagnostics.lines)
     diagnostics.add_at(Span(line, column, width=1), f"is not TOML: {problem[:1].lower()}{problem[1:]}.{advice}")
 
 
@@ -198,6 +198,15 @@ def _error_position(position: re.Match[str], lines: list[str]) -> tuple[int, int
     if line > 1 and column == 1 and not lines[line - 1].strip(" \t"):
         return line - 1, len(lines[line - 2]) + 1
     return line, column
+
+
+def _wrapping_advice(lines: list[str]) -> str:
+    """Return a hint with a leading space if another format surrounds the TOML, or else ""."""
+    if lines[0].startswith("{\\rtf"):
+        return " This is rich text. Save the file as plain text."
+    if any(line.startswith("```") for line in lines):
+        return " Keep only what is between the lines with ```, which are Markdown."
+    return ""
 
 
 def _advice(problem: str, line: int, column: int, lines: list[str]) -> str:
