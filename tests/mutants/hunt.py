@@ -53,7 +53,10 @@ class PlantedBug:
     @property
     def overrides(self) -> list[str]:
         """What another experiment of the pattern needs to have this bug. A mutant is `installed` instead."""
-        return [f'system.broken="{self.name}"'] if self.mutant is None else []
+        if self.mutant is not None:
+            return []
+        load = ["workload.options.deletes=0.1"] if "no-resurrection" in self.checks else []
+        return [f'system.broken="{self.name}"', *load]
 
     def installed(self) -> AbstractContextManager[None]:
         """Install a mutant. A variant needs nothing, because its experiment selects it."""

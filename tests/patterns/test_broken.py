@@ -39,6 +39,7 @@ def test_variant_overrides_one_step_and_has_an_experiment(pattern, variant):
     assert not hasattr(Role, step), "the step must belong to the protocol, not to the runtime"
 
     assert broken.violates in catalogue().all_checks
-    assert broken.violates in (*load_pattern(pattern).checks, "progress")
+    # Every run has "progress", and every run that deletes has "no-resurrection".
+    assert broken.violates in (*load_pattern(pattern).checks, "progress", "no-resurrection")
     assert (pattern, variant) in EXPECTED_FAILURES, f"write tests/experiments/{pattern}/{variant}.toml"
     assert broken.violates in EXPECTED_FAILURES[pattern, variant]

@@ -43,8 +43,23 @@ class VolatileHints(Handoff):
         await self.reply(hint, HintOk(round=hint.round, replica=hint.replica))
 
 
+class NoTombstones(Replica):
+    """Erases a deleted key or an emptied set without a trace. A replica that missed the delete brings the data back."""
+
+    violates = "no-resurrection"
+
+    def keep(self, key: str, state: State) -> None:
+        """Free the space of a key that has no value."""
+        if state.read() in (None, []):
+            self.copies.pop(key, None)
+            self.store.delete(key)
+        else:
+            super().keep(key, state)
+
+
 BROKEN: dict[str, type[Role]] = {
     "ties-by-arrival": TiesByArrival,
     "fixed-peer": FixedPeer,
     "volatile-hints": VolatileHints,
+    "no-tombstones": NoTombstones,
 }

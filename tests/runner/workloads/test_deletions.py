@@ -14,6 +14,7 @@ from chaosctl.support.errors import BadInput
 from tests.conftest import plan_of
 
 NODES = ("n1", "n2", "n3")
+STORES = ["single", "primary-backup", "quorum-register", "raft", "multi-paxos"]
 OUTCOMES = [Outcome("info", error=["net-timeout"]), Outcome("fail", error=[NOT_SENT]), *[Outcome("ok")] * 8]
 
 
@@ -120,6 +121,44 @@ def test_a_server_that_cannot_remove_rejects_the_file(workload):
 def test_shares_above_one_are_rejected():
     with pytest.raises(BadInput, match="deletes"):
         plan_of('duration = "1s"\nsystem.pattern = "raft"\nworkload.options.deletes = 0.6\n')
+
+
+@pytest.mark.rows(ci=2)
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    "system",
+    [
+        '{ pattern = "eventual", options.conflict = "siblings" }',
+        '{ pattern = "eventual", options.timestamps = "wall" }',  # Lamport clocks lose writes in a partition.
+        '{ pattern = "raft", options.snapshot = 5 }',
+        *(f'{{ pattern = "{store}" }}' for store in STORES),
+    ],
+)
+def test_a_store_keeps_deleted_keys_deleted_through_a_crash_and_a_partition(system, simulate):
+    run = simulate(f"""
+    duration = "2s"
+    system = {system}
+    workload = {{ rate = 100, options.deletes = 0.2 }}
+    faults = [
+        {{ kind = "crash", target = "n1", at = "600ms", restart_after = "200ms" }},
+        {{ kind = "partition", shape = "isolate", target = "n2", at = "1200ms", duration = "400ms" }},
+    ]
+    """)
+    assert run.verdict == "pass", run.why
+    assert run.finished.verdict.checks["no-resurrection"].result == "pass"
+    assert run.outcomes("delete").count("ok") > 5
+
+
+@pytest.mark.thorough
+def test_a_random_load_finds_that_keys_come_back_without_tombstones(simulate):
+    run = simulate("""
+    duration = "2s"
+    seed = 1
+    system = { pattern = "eventual", broken = "no-tombstones" }
+    workload = { rate = 60, options.deletes = 0.2 }
+    faults = [{ kind = "crash", target = "n3", at = "600ms", restart_after = "400ms" }]
+    """)
+    assert "no-resurrection" in run.violated
 
 
 @pytest.mark.thorough
