@@ -61,7 +61,13 @@ def as_registers(recording: Recording) -> Recording:
     verbs = {name: as_writes.get(verb, verb) for name, verb in info.semantics.verbs.items() if verb != "list"}
     semantics = Semantics("register", verbs, info.semantics.is_keyed)
     operations = sorted(rows, key=attrgetter("index"))
-    return dataclasses.replace(recording, operations=operations, info=replace(info, semantics=semantics))
+    return dataclasses.replace(
+        recording,
+        operations=operations,
+        info=replace(info, semantics=semantics),
+        # The model checker ignores a check that touches the message log, and a plain copy of this field would do so.
+        messages=lambda: recording.messages(),  # noqa: PLW0108 - see above.
+    )
 
 
 # Key-value stores.

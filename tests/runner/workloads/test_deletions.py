@@ -4,7 +4,9 @@ from collections import Counter
 from random import Random
 
 import pytest
+from typer.testing import CliRunner
 
+from chaosctl.cli.app import app
 from chaosctl.recording.records import NOT_SENT
 from chaosctl.runner.workloads.deletions import MAX_OTHER_READS, MAX_STOCK
 from chaosctl.runner.workloads.key_value import KeyValueOptions, KeyValueWorkload
@@ -175,3 +177,17 @@ def test_a_tombstone_wins_even_if_the_clock_of_its_node_is_behind(simulate):
     """)
     assert run.outcomes("delete") == ["ok"]
     assert all(row.value[1] is None for row in run.finished.recording.operations if row.f == "read")
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(("broken", "exit_code"), [("", 0), ("ack-before-fsync", 1)])
+def test_the_model_checker_judges_a_store_that_deletes(broken, exit_code, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "store.toml").write_text(f"""
+    duration = "1s"
+    system = {{ pattern = "single", nodes = 1, broken = "{broken}" }}
+    workload.options.deletes = 0.1
+    verify = {{ operations = 3, timers = 0, crashes = 1 }}
+    """)
+    result = CliRunner().invoke(app, ["verify", "store.toml", "--workers", "1"])
+    assert result.exit_code == exit_code, result.output
