@@ -65,6 +65,9 @@ DELETE_RACE_SHARE = 0.1
 REPEATS = 3
 """After a fault, clients repeat the writes of so many new records and old records, and so many indeterminate writes."""
 
+DELETES_PER_FAULT = 2
+"""When a fault starts, each node that serves gets so many deletes of old records, which all replicas have by then."""
+
 LIST_PATIENCE_S = 30.0
 """How much longer than other operations a list may take, because it may have thousands of pages."""
 
@@ -134,6 +137,8 @@ class Records(Workload):
         self._unfinished: Counter[int] = Counter()  # By record: the attempts of writes that may still take effect.
         self._unread: dict[int, None] = {}  # An ordered set: the records written since the last `read_back`.
         self._rejected_step: Invocation | None = None
+        self._due_deletes: Counter[str] = Counter()  # By node.
+        self._old_position = 0  # In `_records`: where the search for the next old record to delete goes on.
 
         self._in_doubt: dict[int, Invocation] = {}  # By value: writes with `retries` whose last news is indeterminate.
         self._acknowledged_before_fault: list[Invocation] = []
@@ -249,7 +254,7 @@ class Records(Workload):
     def probe_write(self, f: str, random: Random) -> Invocation | None:
         return self._write(f, random)
 
-    # Sending a write again, if the service promises that this has no second effect.
+    # Sending a write again, if the service promises that this has no second effect, and the probes around a fault.
 
     def retry(self, invocation: Invocation) -> Invocation | None:
         limits = {"create": self.options.create_retries, "update": self.options.update_retries}
@@ -268,6 +273,8 @@ class Records(Workload):
 
     def saw_fault(self, *, is_start: bool) -> None:
         """Choose the writes that each node gets again. To the service, that looks as if their responses were lost."""
+        is_due = is_start and "delete" in self.options.sends
+        self._due_deletes = Counter(dict.fromkeys(self.nodes, DELETES_PER_FAULT) if is_due else ())
         if not self.options.retried:
             return
         if is_start:
@@ -290,18 +297,30 @@ class Records(Workload):
                 yield Invocation("update", [record.name, record.last_updates[0]])
 
     def follow_up(self, invocation: Invocation, node: str) -> Invocation | None:
-        """After a repeat, return a read that shows its effect. Otherwise return the next repeat that is due."""
+        """After a repeat, return a read that shows its effect. Otherwise return a delete or a repeat that is due."""
         if invocation.f in self.options.retried and invocation.value[1] in self._repeated_values:
             name, value = invocation.value
             self._repeated_values.remove(value)
             if read := self.probe_key("read", name):
                 return read
+        if self._due_deletes[node] and (record := self._next_old_record()):
+            self._due_deletes[node] -= 1
+            return self.delete(record.name)
         while due := self._repeats.get(node):
             write = due.popleft()
             name, value = write.value
             if not self._is_deleted(name):
                 self._repeated_values.add(value)
                 return self._begin(write)
+        return None
+
+    def _next_old_record(self) -> _Record | None:
+        """Return a record to delete. We skip every second one and the newest, so that a loss of any age can show."""
+        while self._old_position < len(self._records) - NEWEST:
+            record = self._records[self._old_position]
+            self._old_position += 2 if self._may_delete(record) else 1
+            if self._may_delete(record):
+                return record
         return None
 
     # Scripts.

@@ -117,6 +117,15 @@ def test_after_a_fault_each_node_gets_old_new_overwritten_and_indeterminate_writ
     assert workload.follow_up(overwritten, "n1") == workload.read(newest.value[0])
 
 
+def test_each_node_deletes_old_records_of_its_own_when_a_fault_starts():
+    workload = records()
+    names = [acknowledge(workload, workload.create()).value[0] for _ in range(20)]
+    workload.saw_fault(is_start=True)
+    deletes = [workload.follow_up(workload.read(1), node) for node in NODES * 3]
+    assert [each and each.f for each in deletes] == ["delete"] * 4 + [None] * 2
+    assert len({each.value[0] for each in deletes[:4]}.intersection(names[:10])) == 4
+
+
 def test_a_write_is_retried_as_often_as_the_file_says():
     workload = records(retried=("create",), create_retries=2)
     create = workload.create()

@@ -84,7 +84,7 @@ def test_a_correct_service_passes_in_any_style(on_processes, words, changes):
 )
 def test_a_bug_fails_at_a_crash_of_the_file(on_processes, bug, changes, check):
     run = on_processes(experiment(bug, changes))
-    assert check in {each.name for each in run.finished.verdict.checks if each.result == "fail"}
+    assert check in run.violated
 
 
 @pytest.mark.conformance
@@ -112,7 +112,7 @@ SET = {
 def test_a_store_or_set_must_keep_its_deletes(on_processes, operations, words, result):
     verdict = on_processes(experiment(words, {}, operations=operations)).finished.verdict
     assert ends_as(verdict, result)
-    assert {each.name: each.result for each in verdict.checks}["no-resurrection"] == result
+    assert verdict.checks["no-resurrection"].result == result
 
 
 @pytest.mark.conformance
