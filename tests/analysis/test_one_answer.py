@@ -23,7 +23,7 @@ KEYS = (7, "7", 1, True, 1.0, "a", [1, 2])
 VALUES = (1, 2, "1", True, 1.0, [1, 2], {"a": [1]})
 """So few that clients write each of them again."""
 
-VERBS = {"register": ("read", "write", "cas"), "set": ("read", "add", "remove"), "counter": ("read", "add")}
+VERBS = {"register": ("read", "write", "cas", "delete"), "set": ("read", "add", "remove"), "counter": ("read", "add")}
 
 CHECKS_OF_LOSS = {
     "register": ("durability", "linearizable", "eventual-consistency"),
@@ -42,12 +42,13 @@ class Store:
         self.objects = defaultdict({"register": lambda: None, "set": dict, "counter": int}[data_type])
 
     def argument(self, verb: str, key: object) -> object:
-        if verb == "read":
+        if verb in ("read", "delete"):
             return None
         if self.data_type == "counter":
             return self.random.randint(1, 4)
         value = self.random.choice(VALUES)
-        return [self.random.choice([self.objects[repr(key)], *VALUES[:1]]), value] if verb == "cas" else value
+        expected = self.random.choice([self.objects[repr(key)] or VALUES[0], VALUES[0]])
+        return [expected, value] if verb == "cas" else value
 
     def read(self, key: object) -> object:
         state = self.objects[repr(key)]
@@ -57,7 +58,7 @@ class Store:
         """Apply an update, and return whether it was allowed."""
         name = repr(key)
         match self.data_type, verb:
-            case "register", "write":
+            case "register", "write" | "delete":
                 self.objects[name] = value
             case "register", "cas":
                 if repr(self.objects[name]) != repr(value[0]):
@@ -89,6 +90,8 @@ def history(data_type: str, seed: int, *, is_keyed: bool, forgets: bool = False)
 
     for number in range(OPERATION_COUNT):
         verb, key = random.choice(verbs), random.choice(keys)
+        if forgets and verb == "delete":  # One that takes effect late would rightly explain an empty register.
+            continue
         value = store.argument(verb, key)
         outcome = random.choices(["ok", "fail", "info"], [18, 1, 1])[0]
         takes_effect = outcome == "ok" or (outcome == "info" and random.random() < 0.5)
@@ -142,3 +145,8 @@ def test_a_later_write_of_the_same_value_does_not_hide_a_stale_read():
     run.then("read", value=[0, None], result=[0, 1]).then("write", value=[0, 1])
     assert run.check("linearizable").result == "fail"
     assert measured(run, "stale-reads") == 1
+
+
+def test_a_stale_read_of_an_undeclared_set_does_not_pass():
+    run = RecordingBuilder(workload="mine.py").then("add", value=1).then("read", result=[])
+    assert run.check("set-no-stale-reads").result == "unknown"

@@ -108,22 +108,6 @@ class OfDataType:
         return f"the data type {_quoted(self.data_types)}{keys}"
 
 
-class OfWorkload:
-    """The operations have the meaning that they have in one of these workloads: `add` may add to a set or to a sum."""
-
-    def __init__(self, *workloads: str) -> None:
-        self.workloads = workloads
-
-    def unmet_in(self, recording: Recording) -> None:  # noqa: ARG002 - an imported history has no workload.
-        return None
-
-    def why_unmet(self, scope: "Scope") -> str | None:
-        has_own_operations = scope.workload == "application" or is_user_file(scope.workload or "")
-        if has_own_operations or scope.workload in self.workloads:
-            return None
-        return f'it is for the workload {_quoted(self.workloads)}, and not "{scope.workload}"'
-
-
 class Reported:
     """A node reported one of these events."""
 

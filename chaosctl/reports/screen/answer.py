@@ -228,7 +228,8 @@ def _intact_data_clause(run: StoredRun) -> str:
     if recording.info.workload in ELECTION_WORKLOADS:
         return _leaders_clause(run)
     if all(check.rank is not Rank.DATA for check in checks):
-        return _leaders_clause(run) or NOTHING_WRONG
+        is_undeclared = recording.info.semantics is None and DURABILITY in skipped_checks(recording)
+        return _leaders_clause(run) or (_consistent_data_clause(run) if is_undeclared else NOTHING_WRONG)
     return _consistent_data_clause(run)
 
 

@@ -7,6 +7,7 @@ from typer.testing import CliRunner
 
 import chaosctl
 from chaosctl.cli.app import app
+from chaosctl.reports.screen.answer import NOTHING_WRONG
 from chaosctl.runner.workloads.operation_log import outcome_of
 
 pytestmark = pytest.mark.thorough
@@ -100,7 +101,9 @@ def test_the_screen_says_that_a_workload_has_no_declaration(read, write):
     file = write_files("None", disk="keep")
     for each in (file, Path("mine.py")):
         each.write_text(each.read_text().replace('"get"', f'"{read}"').replace('"put"', f'"{write}"'))
-    assert "`semantics`" in CliRunner().invoke(app, ["run", "--simulate", str(file)]).output
+    output = CliRunner().invoke(app, ["run", "--simulate", str(file)]).output
+    assert "`semantics`" in output
+    assert NOTHING_WRONG not in output.lower()
 
 
 def test_a_threshold_on_lost_writes_needs_a_declaration():
