@@ -28,6 +28,7 @@ from chaosctl.runner.workloads.workload import (
     Share,
     Workload,
     WorkloadOptions,
+    script_key,
 )
 
 CAS_RACE_SHARE = 0.5
@@ -237,6 +238,7 @@ class KeyValueWorkload(Workload):
 
     def scripted(self, f: str, value: Any) -> Invocation:
         """Return a read or delete of `value = KEY`, a write of `[KEY, VALUE]`, a cas of `[KEY, [FROM, TO]]`."""
+        value = [script_key(value[0]), *value[1:]] if isinstance(value, list) and value else script_key(value)
         match f, value:
             case "read", int() | str():
                 return Invocation(f, [value, None])

@@ -24,6 +24,7 @@ from chaosctl.runner.workloads.workload import (
     Share,
     Workload,
     WorkloadOptions,
+    script_key,
 )
 
 REMOVE_SHARE = 0.2
@@ -58,9 +59,9 @@ class Mergeable(Workload):
     def scripted(self, f: str, value: Any) -> Invocation:
         """Return a read of `value = KEY`, or an update of `[KEY, ELEMENT or AMOUNT]`."""
         if f == "read" and isinstance(value, int | str):
-            return Invocation(f, [value, None])
+            return Invocation(f, [script_key(value), None])
         if f != "read" and isinstance(value, list) and len(value) == 2:
-            return Invocation(f, value)
+            return Invocation(f, [script_key(value[0]), value[1]])
         expected_value = "a key" if f == "read" else "[key, element or amount]"
         raise ValueError(f"a {f} takes {expected_value}")
 

@@ -130,3 +130,18 @@ def test_values_that_contradict_the_declaration_are_not_judged():
 def test_a_wrong_declaration_is_bad_input(semantics, message):
     with pytest.raises(chaosctl.BadInput, match=message):
         chaosctl.run(write_files(semantics), simulate=True)
+
+
+@pytest.mark.parametrize("pattern", ["raft", "single", "eventual"])
+def test_a_script_may_spell_a_key_as_a_number_and_as_text(pattern):
+    Path("keys.toml").write_text(f"""
+    duration = "2s"
+    system.pattern = "{pattern}"
+    workload.script = [
+      {{ at = "1s", node = "n1", f = "write", value = [7, 10] }},
+      {{ at = "1200ms", node = "n1", f = "write", value = ["7", 20] }},
+      {{ at = "1400ms", node = "n1", f = "read", value = 7 }},
+    ]
+    expect.thresholds = ["stale-reads == 0"]
+    """)
+    assert chaosctl.run("keys.toml", simulate=True, seed=1).verdict == "pass"
