@@ -215,7 +215,7 @@ class _Kind(Enum):
 
     LACKING = "missing from the list"
     OUTDATED = "listed with another value than a read returns"
-    EXTRA = "listed, although no read finds it"
+    EXTRA = "listed, but not found by a read"
     REPEATED = "listed twice"
 
 
