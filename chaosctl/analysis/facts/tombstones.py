@@ -104,8 +104,21 @@ def _rows_of_key(info: RunInfo, calls: list[Call], *, is_keyed: bool) -> Iterato
                 yield from _as_read(info, call, on_key(None), on_key(TOMBSTONE))
         elif call.verb == "delete":
             yield from _as_write(call, call, call.outcome, on_key(TOMBSTONE))
+        elif call.verb == "cas" and deletes and (new_values := _new_values_from_null(call, is_keyed=is_keyed)):
+            # It may have found the tombstone as well as null, so its condition proves nothing.
+            write = next((each for each in changes if each.verb == "write"), deletes[0])
+            for row in _as_write(call, call, call.outcome, on_key(*new_values)):
+                yield replace(row, f=write.invoked.f)
         else:
             yield from call.rows
+
+
+def _new_values_from_null(cas: Call, *, is_keyed: bool) -> list[object]:
+    """Return a list with the new value of a cas that expects no value, or else an empty list."""
+    match cas.invoked.value[1] if is_keyed else cas.invoked.value:
+        case [None, new]:
+            return [new]
+    return []
 
 
 # Records.

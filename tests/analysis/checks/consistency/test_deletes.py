@@ -159,3 +159,13 @@ def test_a_set_that_drops_writes_is_no_page(returned, crash_after, lost):
 
 def test_a_read_of_all_pages_shows_a_loss():
     assert growing_set(lambda elements: elements[:7], 20, follows_pages=True).check("set-full").result == "fail"
+
+
+@pytest.mark.parametrize(("final", "verdict"), [(8, "pass"), (None, "fail"), (7, "fail")])
+def test_a_cas_from_no_value_may_follow_a_delete(final, verdict):
+    run = RecordingBuilder(semantics=Semantics.with_usual_names("register"))
+    run.call("write", 0, 10, "ok", value=[1, 7], result=[1, 7])
+    run.call("delete", 20, 30, "ok", value=[1, None], result=[1, None])
+    run.call("cas", 40, 50, "ok", value=[1, [None, 8]], result=[1, [None, 8]])
+    run.call("read", 60, 70, "ok", value=[1, None], result=[1, final])
+    assert run.check("linearizable").result == verdict
