@@ -109,9 +109,9 @@ def _check_closed_loop(plan: Plan, diagnostics: Diagnostics) -> None:
     if not (clients and experiment.is_closed_loop and plan.subject.pattern):
         return
     count = clients * (experiment.duration + plan.grace_s) / plan.subject.timeouts.round_trips.to_clients.seconds
-    limit = _max_operations(plan)
-    if round(count) > limit:
-        problem = f"could send {count:,.0f} operations, but the limit for the memory of checks is {limit:,}."
+    # Many nodes slow such a loop down, so the lower limit for a large cluster would refuse runs that stay far below it.
+    if round(count) > MAX_OPERATIONS:
+        problem = f"could send {count:,.0f} operations, but the limit for the memory of checks is {MAX_OPERATIONS:,}."
         diagnostics.add(("workload", "clients"), f"{problem} Lower it, set `rate`, or shorten the run.")
 
 
