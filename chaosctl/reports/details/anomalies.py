@@ -311,4 +311,4 @@ def _without_resurrections(run: StoredRun, counted: dict[CountedAnomaly, Damage]
 
 
 def _noun(run: StoredRun) -> str:
-    return "message" if run.recording.info.workload in ("queue", "bank", "order") else "write"
+    return "message" if run.recording.info.data_type in ("queue", "bank", "order") else "write"

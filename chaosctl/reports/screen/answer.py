@@ -49,7 +49,7 @@ from chaosctl.reports.wording.formatting import join_nonempty
 from chaosctl.reports.wording.threshold_text import missed_limit_text, scope_text, threshold_text
 from chaosctl.support.text import as_clause, printable
 
-ELECTION_WORKLOADS = ("leadership", "none")
+ELECTION_DATA_TYPES = ("leadership", "none")
 """They store no data. What they must keep consistent is who the leader is."""
 
 MAX_CAUSES = 2
@@ -225,7 +225,7 @@ def _intact_data_clause(run: StoredRun) -> str:
         return "the data was not checked"
     if Verdict.UNKNOWN in results or not recording.complete:
         return "no anomaly was found, but the checks could not rule one out"
-    if recording.info.workload in ELECTION_WORKLOADS:
+    if recording.info.data_type in ELECTION_DATA_TYPES:
         return _leaders_clause(run)
     if all(check.rank is not Rank.DATA for check in checks):
         is_undeclared = recording.info.semantics is None and DURABILITY in skipped_checks(recording)

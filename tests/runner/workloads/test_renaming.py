@@ -112,8 +112,6 @@ def test_a_subclass_with_other_names_gets_the_same_verdict_and_metrics(simulate,
     mine = simulate(experiment, overrides=[f'workload.kind="{write_subclass(workload)}"']).finished
     assert findings(mine.verdict, mine.metrics) == expected
 
-    if workload in ("g-set", "queue"):  # Their checks need the usual names of the operations.
-        return
     recording = with_renamed_operations(mine.recording)
     metrics = measure_all(recording, ())
     verdict = judge(recording, mine.plan.experiment.expect, mine.plan.subject.check_names, metrics)
