@@ -93,22 +93,17 @@ class Handler(BaseHTTPRequestHandler):
 
     def route(self, body):
         notes = self.server.notes
-        match self.command, self.path.strip("/").split("/"):
-            case "GET", ["health"]:
-                response = 200, {}
-            case "POST", ["notes"]:
-                response = notes.create(body["text"], self.headers["Idempotency-Key"])
-            case "GET", ["notes"]:
-                response = notes.list()
-            case "GET", ["notes", number] if number.isdecimal():
-                response = notes.read(int(number))
-            case "PUT", ["notes", number] if number.isdecimal():
-                response = notes.update(int(number), body["text"])
-            case "DELETE", ["notes", number] if number.isdecimal():
-                response = notes.delete(int(number))
-            case _:
-                response = 404, {"error": "no such path"}
-        return response
+        if self.path == "/health":
+            return 200, {}
+        if self.path == "/notes":
+            is_new = self.command == "POST"
+            return notes.create(body["text"], self.headers["Idempotency-Key"]) if is_new else notes.list()
+        number = self.path.removeprefix("/notes/")
+        if not number.isdecimal():
+            return 404, {"error": "no such path"}
+        if self.command == "PUT":
+            return notes.update(int(number), body["text"])
+        return notes.delete(int(number)) if self.command == "DELETE" else notes.read(int(number))
 
     def log_message(self, *_): ...
 
