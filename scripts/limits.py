@@ -78,7 +78,7 @@ LIMITS = (
     _count("Repetitions of one fault", MAX_OCCURRENCES),
     _count("Trials in a file", _bound(TrialExperiment, "trials")),
     _count("Operations that a file asks for, in `duration` and `grace`", model.MAX_OPERATIONS),
-    _count("These operations times the nodes of a pattern", model.MAX_NODE_OPERATIONS),
+    _count("The operations that a `rate` gives, times the nodes of a pattern", model.MAX_NODE_OPERATIONS),
     _count("Operations per second", model.MAX_RATE),
     _count("Stages", _bound(model.WorkloadTable, "stages")),
     _count("Clients", _bound(model.WorkloadTable, "clients")),

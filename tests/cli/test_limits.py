@@ -75,7 +75,7 @@ FILES_BY_MEASURED = {
     "Longest duration": ("1000h", f'{RAFT}settle = "3600001s"', "1000h"),
     "Shortest duration above 0": ("1ns", f'{RAFT}settle = "0.9ns"', "1ns"),
     "A derived time, such as the default `grace`": ("6h", f'{RAFT}workload.timeout = "46m"', "6h"),
-    "These operations times the nodes of a pattern": (
+    "The operations that a `rate` gives, times the nodes of a pattern": (
         "1,850,000",
         f'{RAFT}system.nodes = 5\nduration = "370001ms"\ngrace = "0s"\nworkload.rate = 1000',
         "370000",
