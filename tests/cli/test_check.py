@@ -480,7 +480,8 @@ def test_memory_does_not_grow_with_the_number_of_files(tmp_path):
         return peak_bytes
 
     check(files[0])  # Imports count once.
-    assert measure_peak_bytes(*files) < 2 * measure_peak_bytes(files[0])
+    # Now and then Python doubles a table of the whole process, such as that of interned names. A leak shows each time.
+    assert min(measure_peak_bytes(*files) for _ in range(2)) < 2 * measure_peak_bytes(files[0])
 
 
 # Times that contradict the order of the rows.
