@@ -24,8 +24,9 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 from itertools import count, cycle, islice
 from random import Random
-from typing import Any, ClassVar
+from typing import Annotated, Any, ClassVar
 
+import msgspec
 from msgspec.structs import replace
 
 from chaosctl.recording.semantics import Semantics
@@ -68,8 +69,14 @@ REPEATS = 3
 DELETES_PER_FAULT = 2
 """When a fault starts, each node that serves gets so many deletes of old records, which all replicas have by then."""
 
+MAX_RETRIES = 10
+"""How often a file may have one request repeated."""
+
 LIST_PATIENCE_S = 30.0
 """How much longer than other operations a list may take, because it may have thousands of pages."""
+
+
+Retries = Annotated[int, msgspec.Meta(ge=0, le=MAX_RETRIES)]
 
 
 class RecordsOptions(WorkloadOptions, frozen=True):
@@ -81,9 +88,9 @@ class RecordsOptions(WorkloadOptions, frozen=True):
     """The operations that the service has."""
     retried: tuple[str, ...] = ()
     """Those that have `retries`."""
-    create_retries: int = 0
+    create_retries: Retries = 0
     """The `retries` of `create`."""
-    update_retries: int = 0
+    update_retries: Retries = 0
     """The `retries` of `update`."""
     update_refuses_deleted: bool = False
     """Whether `update` has `missing`, and so promises not to bring a deleted record back."""
