@@ -53,9 +53,7 @@ class LeaderChanges:
         """Return a count per phase, from the start of the workload to the end of the grace period."""
         if observed.recording.info.leader_event is None:
             return []
-        elections_ns = [term.start_ns for term in observed.terms if 0 <= term.start_ns < observed.phases.end_ns]
-        # Without samples, a metric has no value. We count the run as one sample, so that 0 elections are reported too.
-        return counts_by_phase(observed, elections_ns, samples=1)
+        return _count_starts(observed, [term.start_ns for term in observed.terms])
 
 
 class Failovers:
@@ -73,9 +71,14 @@ class Failovers:
         """Return a count per phase, from the start of the workload to the end of the grace period."""
         if observed.recording.info.leader_event is None:
             return []
-        terms = successor_terms(observed.recording)
-        times_ns = [term.start_ns for term in terms if 0 <= term.start_ns < observed.phases.end_ns]
-        return counts_by_phase(observed, times_ns, samples=1)
+        return _count_starts(observed, [term.start_ns for term in successor_terms(observed.recording)])
+
+
+def _count_starts(observed: Observed, starts_ns: list[int]) -> list[MeasuredValue]:
+    """Return how many terms began in each phase, from the start of the workload to the end of the grace period."""
+    times_ns = [start_ns for start_ns in starts_ns if 0 <= start_ns < observed.phases.end_ns]
+    # Without samples, a metric has no value. We count the run as one sample, so that 0 elections are reported too.
+    return counts_by_phase(observed, times_ns, samples=1)
 
 
 class DualLeaderTime:
