@@ -16,6 +16,7 @@ import pytest
 from typer.testing import CliRunner
 
 from chaosctl.cli.app import app
+from chaosctl.support import garbage_collector
 from chaosctl.support.errors import BadInput
 
 PASS, FAIL, BAD_INPUT, UNKNOWN = 0, 1, 2, 4
@@ -480,8 +481,9 @@ def test_memory_does_not_grow_with_the_number_of_files(tmp_path):
         return peak_bytes
 
     check(files[0])  # Imports count once.
-    # Now and then Python doubles a table of the whole process, such as that of interned names. A leak shows each time.
-    assert min(measure_peak_bytes(*files) for _ in range(2)) < 2 * measure_peak_bytes(files[0])
+    with garbage_collector.paused():  # A history must be freed at once, and not whenever the collector runs.
+        # Now and then Python doubles a table of the process, such as that of interned names. A leak shows each time.
+        assert min(measure_peak_bytes(*files) for _ in range(2)) < 2 * measure_peak_bytes(files[0])
 
 
 # Times that contradict the order of the rows.

@@ -46,16 +46,21 @@ OUTCOMES_BY_EFFECT = ("ok", "info", "fail")
 """Of several attempts, the one with the first of these outcomes says what became of their write."""
 
 
-@cached_per_recording
 def as_registers(recording: Recording) -> Recording:
     """Return the recording with only reads and writes of registers, or unchanged if it has no records or deletes."""
+    # In its own cache, a recording would be a reference cycle, and keep its memory until the next garbage collection.
+    return _translated(recording) or recording
+
+
+@cached_per_recording
+def _translated(recording: Recording) -> Recording | None:
     info = recording.info
     if info.data_type == "records":
         rows = _rows_of_records(recording)
     elif info.data_type == "register" and calls_of(recording, "delete"):
         rows = _rows_of_keys(recording)
     else:
-        return recording
+        return None
     assert info.semantics is not None, "only a declaration gives a data type"
     as_writes = dict.fromkeys(("create", "update", "delete"), "write")
     verbs = {name: as_writes.get(verb, verb) for name, verb in info.semantics.verbs.items() if verb != "list"}
