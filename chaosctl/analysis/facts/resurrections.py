@@ -8,13 +8,18 @@ deleting node has never seen:
 
     write 7 at n1    n2 reads 7    delete at n2    final read 7      7 came back
     write 7 at n1                  delete at n2    final read 7      allowed: either may win
+
+But the two are in conflict only until a node has both. If the delete wins there, it has won for good:
+
+    write 7 at n1    n1 reads 7    delete at n2    n1 reads nothing    final read 7      7 came back
 """
 
 from collections import defaultdict
-from collections.abc import Hashable
+from collections.abc import Hashable, Iterable
 from typing import NamedTuple
 
 from chaosctl.analysis.facts.phases import Phases
+from chaosctl.analysis.facts.tombstones import TOMBSTONE
 from chaosctl.analysis.facts.values import hashable_set
 from chaosctl.analysis.facts.visibility import visibility_of
 from chaosctl.analysis.facts.visibility.accesses import Read, Visibility, Write, accesses_of, last_final_reads
@@ -54,22 +59,20 @@ def resurrections_of(recording: Recording) -> Resurrections:
     deletes = [write for write in visibility.writes if _is_delete(info, write) and write.call.outcome == "ok"]
     keys = _deleted_keys(recording, visibility, deletes)
 
-    compared_count = 0
+    compared = [delete for delete in deletes if keys[delete.key].can_contradict(delete)]
     cases: dict[tuple[Hashable, Hashable], Resurrection] = {}  # Of two deletes of one thing, the first is the example.
-    for delete in deletes:
-        key = keys[delete.key]
-        values = key.values_deleted_by(delete)
-        later_reads = [read for read in key.deciding_reads() if delete.ack_index < read.invocation_index]
-        compared_count += bool(values and later_reads)
-        if any(not values.isdisjoint(key.returned[read]) for read in later_reads):
-            reviving = [read for read in key.reads_after(delete) if not values.isdisjoint(key.returned[read])]
-            case = Resurrection(delete, reviving, key.proof_of_return(delete, values, reviving))
+    for delete in compared:
+        if case := keys[delete.key].resurrection_after(delete):
             cases.setdefault((delete.key, delete.value), case)
-    undone = {case.delete for case in cases.values() if case.proof}
-    if info.data_type in ("register", "records"):
-        revived_keys = {delete.key for delete in undone}
-        undone = {write for write in visibility.writes if write.key in revived_keys}
-    return Resurrections(compared_count, list(cases.values()), undone)
+    return Resurrections(len(compared), list(cases.values()), _undone_writes(info, visibility, cases.values()))
+
+
+def _undone_writes(info: RunInfo, visibility: Visibility, cases: Iterable[Resurrection]) -> set[Write]:
+    undone_deletes = {case.delete for case in cases if case.proof}
+    if info.data_type not in ("register", "records"):
+        return undone_deletes
+    revived_keys = {delete.key for delete in undone_deletes}
+    return {write for write in visibility.writes if write.key in revived_keys}
 
 
 def _deleted_keys(recording: Recording, visibility: Visibility, deletes: list[Write]) -> dict[Hashable, "_Key"]:
@@ -99,9 +102,21 @@ class _Key:
     def add_read(self, read: Read) -> None:
         self.returned[read] = hashable_set(read.values)
 
-    def deciding_reads(self) -> list[Read]:
-        """Return the reads that must reflect every earlier delete."""
-        reads = list(self.returned)
+    def can_contradict(self, delete: Write) -> bool:
+        """Return whether a delete has covered a value, and a later read had to reflect that."""
+        return bool(self.deciding_reads(delete) and self.values_deleted_by(delete))
+
+    def resurrection_after(self, delete: Write) -> Resurrection | None:
+        """Return the case of a delete, if a deciding read has returned what it had deleted."""
+        values = self.values_deleted_by(delete)
+        reviving = [read for read in self.reads_after(delete) if not values.isdisjoint(self.returned[read])]
+        if set(reviving).isdisjoint(self.deciding_reads(delete)):
+            return None
+        return Resurrection(delete, reviving, self.proof_of_return(delete, values, reviving))
+
+    def deciding_reads(self, delete: Write) -> list[Read]:
+        """Return the reads that must reflect a delete."""
+        reads = self.reads_after(delete)
         finals = last_final_reads(reads)  # Final reads that lag are repeated.
         if may_read_stale(self.info):
             return finals
@@ -116,11 +131,11 @@ class _Key:
             # A removal may cover only one of several adds, as in an observed-remove set.
             adds = self.writes_by_value.get(delete.value, [])
             is_sent_before = len(adds) == 1 and adds[0].invocation_index < delete.invocation_index
-            return {delete.value} if is_sent_before and self._has_reached(adds[0], delete) else set()
+            return {delete.value} if is_sent_before and self._must_lose(adds[0], delete) else set()
         return {
             value
             for value, writes in self.writes_by_value.items()
-            if self._all_precede(writes, delete) and all(self._has_reached(write, delete) for write in writes)
+            if self._all_precede(writes, delete) and all(self._must_lose(write, delete) for write in writes)
         }
 
     def _all_precede(self, writes: list[Write], delete: Write) -> bool:
@@ -129,6 +144,31 @@ class _Key:
         if all(write.ack_index < delete.invocation_index for write in writes):
             return True
         return len(writes) == 1 and bool(self._nodes_that_returned(writes[0], delete))
+
+    def _must_lose(self, write: Write, delete: Write) -> bool:
+        """Return whether an earlier write cannot win as one that is concurrent with the delete."""
+        return self._has_reached(write, delete) or self._has_lost_at_a_node(write, delete)
+
+    def _has_lost_at_a_node(self, write: Write, delete: Write) -> bool:
+        """Return whether a node has returned a write and then its delete, without a crash in between."""
+        sightings: dict[str, Read] = {}
+        for read, values in self.returned.items():
+            if write.value in values:
+                sightings[read.call.node] = read
+            elif (sighting := sightings.get(read.call.node)) and self._shows_delete(read, delete):
+                is_later = sighting.call.last.index < read.invocation_index
+                if is_later and not self._has_crash_between(sighting, read):
+                    return True
+        return False
+
+    def _shows_delete(self, read: Read, delete: Write) -> bool:
+        if self.info.verb_of(delete.call.invoked.f) == "remove":
+            return delete.invocation_index < read.call.last.index and delete.value not in self.returned[read]
+        return self.returned[read] == {TOMBSTONE}
+
+    def _has_crash_between(self, first: Read, last: Read) -> bool:
+        crashes = (fault for fault in Phases.of(self.recording).faults if fault.row.is_crash_start)
+        return any(crash.start_ns <= last.call.ended_ns and first.call.sent_ns <= crash.end_ns for crash in crashes)
 
     def _has_reached(self, write: Write, delete: Write) -> bool:
         """Return whether the node of a delete knew of a write. It knew of a create, or it would have had no ID."""

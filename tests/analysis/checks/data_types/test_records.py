@@ -92,6 +92,26 @@ def test_a_deleted_record_stays_deleted(history, settings, verdict):
 
 
 @pytest.mark.parametrize(
+    ("between", "verdict"),
+    [
+        ("update 1 2 at=n2; delete 1; read 1 none", "pass"),
+        ("update 1 2 at=n2; delete 1; read 1 none; read 1 2", "pass"),
+        ("update 1 2 fail; update 1 2 at=n2; delete 1", "pass"),
+        ("update 1 2; delete 1", "fail"),
+        # n2 has had both, and the delete has won. Only a crash can have made it forget the update instead.
+        ("update 1 2 at=n2; read 1 2 at=n2; delete 1; read 1 none at=n2; crash", "fail"),
+        ("update 1 2 at=n2; delete 1; read 1 2 at=n2; read 1 none at=n2", "fail"),
+        ("update 1 2 at=n2; read 1 2 at=n2; delete 1; crash; read 1 none at=n2", "pass"),
+    ],
+)
+def test_only_a_concurrent_update_may_win_against_a_delete(between, verdict):
+    history = f"create 1 id=5; {between}; final 1 2; final 1 2 at=n2"
+    assert records_run(history, **EVENTUAL).check("no-resurrection").result == verdict
+    without_promise = records_run(history, **EVENTUAL | {"promises": ()})
+    assert without_promise.check("durability").result == "fail"
+
+
+@pytest.mark.parametrize(
     ("reads", "counted_as_stale"),
     [
         ("read 1 1; read 1 none", True),
