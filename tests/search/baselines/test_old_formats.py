@@ -33,6 +33,7 @@ from chaosctl.search.baselines.experiment_edits import (
 )
 from chaosctl.search.baselines.real_regressions import judge
 from chaosctl.support.errors import BadInput
+from tests.analysis.checks.recording_builder import RecordingBuilder
 from tests.conftest import plan_of
 from tests.reports.printed import latest_run, unwrapped
 
@@ -124,6 +125,16 @@ def test_an_old_simulated_baseline_still_shows_a_regression():
 def test_a_metric_is_left_out_only_where_its_new_definition_matters(more_keys, expected):
     metrics = ["availability", "downtime", "failover-time", "fsyncs-per-operation"]
     assert set(redefined(metrics, simulated.read(SIMULATED).revisions, recording_of(more_keys))) == expected
+
+
+@pytest.mark.parametrize(("last_value", "expected"), [(3, []), (1, ["lost-writes", "stale-reads"])])
+def test_missed_writes_are_left_out_if_a_value_is_written_twice(last_value, expected):
+    """The read of 1 is stale in both runs, but revision 2 took it for a read of the last write of 1."""
+    run = RecordingBuilder(workload="key-value")
+    for f, value in [("write", 1), ("write", 2), ("read", 1), ("write", last_value)]:
+        run.then(f, value=[1, value], result=[1, value])
+    revisions = {"lost-writes": 2, "stale-reads": 2}
+    assert redefined(revisions, revisions, run.recording()) == expected
 
 
 def test_a_new_baseline_knows_the_definitions_of_its_time(monkeypatch):
