@@ -41,6 +41,20 @@ for path, status in (("/orders/ID", 200), ("/orders/ID/pay", 200), ("/taken", 40
     assert connection.getresponse().status == status
 """
 
+HEAD_HANDLER = """
+    def do_HEAD(self):
+        self.send_response(200)
+        self.send_header("Content-Length", "42")
+        self.end_headers()
+"""
+
+HEAD_REQUEST = """
+connection = http.client.HTTPConnection(sys.argv[1].removeprefix("http://"))
+connection.request("HEAD", "/file")
+response = connection.getresponse()
+assert (response.status, response.headers["Content-Length"]) == (200, "42")
+"""
+
 SHOP = """name = "shop"
 duration = "4s"
 wait_for_recovery = true
@@ -66,6 +80,13 @@ def run(tmp_path):
         return run_one(plan, tmp_path / "results", simulate=False)
 
     return run_shop
+
+
+def test_a_head_request_arrives_as_such(run, tmp_path):
+    (tmp_path / "server.py").write_text(SERVER.replace("    def do_POST", HEAD_HANDLER + "    def do_POST"))
+    (tmp_path / "scenario.py").write_text(SCENARIO + HEAD_REQUEST)
+    finished = run('workload.timeout="1s"', "workload.rate=2")
+    assert any(call.invoked.f == "HEAD /file" and call.outcome == "ok" for call in workload_calls(finished.recording))
 
 
 def test_an_iteration_that_fails_early_counts_with_all_its_requests(run):

@@ -117,7 +117,7 @@ class HttpClient:
         try:
             may_be_held_up = is_new and not connection.is_readable(within_ms=MAX_FIRST_ANSWER_MS)
             with self._without_idle_connections(origin) if may_be_held_up else nullcontext():
-                response = connection.receive()
+                response = connection.receive(method)
             status = response.status
         finally:
             IN_FLIGHT.saw_end(sent, status)
@@ -243,14 +243,14 @@ class _Connection:
         except BlockingIOError as error:
             raise TimeoutError("timed out") from error
 
-    def receive(self) -> Response:
-        """Return the response. Raises OSError, or ValueError if it is malformed, incomplete or too large.
+    def receive(self, method: str) -> Response:
+        """Return the response to a request. Raises OSError, or ValueError if it is malformed, cut or too large.
 
         The socket limits only a single read, so a response that arrives byte by byte could go on for ever. Therefore no
         read starts after the deadline. The last read may take a whole timeout itself, so this takes at most two.
         """
         deadline = time.monotonic() + self._timeout_s
-        reader = ResponseReader()
+        reader = ResponseReader(method)
         try:
             while reader.response is None:
                 if time.monotonic() > deadline:

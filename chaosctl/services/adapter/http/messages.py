@@ -131,9 +131,10 @@ def encode_request(method: str, target: str, headers: Mapping[str, str], body: b
 
 
 class ResponseReader:
-    """Collects the response to one request."""
+    """Collects the response to one request, which had this method."""
 
-    def __init__(self) -> None:
+    def __init__(self, method: str = "GET") -> None:
+        self._is_head_only = method == "HEAD"  # Its headers describe a body that never comes.
         self.response: Response | None = None
         """None until it is complete."""
         self.keeps_alive = False
@@ -213,11 +214,16 @@ class ResponseReader:
 
     def on_headers_complete(self) -> None:
         self._status = self._parser.get_status_code()
+        if self._is_head_only and self._status >= HTTPStatus.OK:
+            # A server may wrongly send the body all the same, so the connection takes no other request.
+            self.response = Response(self._status, b"", self._headers, self._cookies)
 
     def on_body(self, data: bytes) -> None:
         self._body += data
 
     def on_message_complete(self) -> None:
+        if self.response is not None:
+            return
         if self._status is None or self._status < 200:  # An interim response, such as 100 Continue.
             self._status = None
             self._headers = {}
