@@ -19,6 +19,7 @@ from chaosctl.analysis.facts.leadership import Overlap, overlaps_of, terms_of
 from chaosctl.analysis.facts.node_lifetimes import nodes_down_at, nodes_with_disk_loss
 from chaosctl.analysis.facts.phases import FaultPeriod, Phases
 from chaosctl.analysis.facts.quorums import quorum_at
+from chaosctl.analysis.facts.separate_nodes import are_nodes_separate
 from chaosctl.analysis.facts.steps import fatal_last_power_cut
 from chaosctl.analysis.facts.visibility import visibility_of
 from chaosctl.analysis.facts.visibility.reported_losses import older_winners
@@ -52,6 +53,8 @@ MAX_FILE_CALLS = 10
 
 def why_notes(run: StoredRun) -> list[NoteLine]:
     """Return what explains the run's failure or its longest outage, and the threshold that would accept its loss."""
+    if DURABILITY in failed_checks(run) and are_nodes_separate(run.recording):  # No fault is needed to explain that.
+        return _notes_on_separate_nodes(run.recording)
     notes = []
     if failed_checks(run):
         notes += [NoteLine("Why", f"The power cut {effect}.") for effect in _effects_of_power_cut(run)]
@@ -62,6 +65,14 @@ def why_notes(run: StoredRun) -> list[NoteLine]:
         notes += [NoteLine("Why", text) for text in _details_of_stall(run)]
         notes.append(NoteLine("Why", _why_no_failover(run.recording)))
     return [NoteLine(label, printable(text)) for label, text in notes if text]
+
+
+def _notes_on_separate_nodes(recording: Recording) -> list[NoteLine]:
+    notes = [NoteLine("Why", "The nodes share no data: none returned a value that another one had received.")]
+    if not recording.info.service.peers:
+        advice = "If the service is a single process, set `nodes = 1` in [system]. Replicas need {peers:PORT}."
+        notes.append(NoteLine("Advice", advice))
+    return notes
 
 
 def _details_of_stall(run: StoredRun) -> list[str]:
