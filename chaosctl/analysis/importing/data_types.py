@@ -16,7 +16,6 @@ from pathlib import Path
 from chaosctl.analysis.checks import QUEUE_CHECKS, SESSION_CHECKS
 from chaosctl.analysis.checks.consistency.objects import fits_model
 from chaosctl.analysis.checks.isolation.levels import LEVELS
-from chaosctl.analysis.checks.isolation.txns import READS, WRITES
 from chaosctl.analysis.checks.linearizability.models import (
     MODELS,
     KeyValue,
@@ -27,6 +26,7 @@ from chaosctl.analysis.checks.linearizability.models import (
     ReentrantMutex,
     Register,
 )
+from chaosctl.analysis.facts.micro_ops import READS, WRITES
 from chaosctl.analysis.importing import shapes
 from chaosctl.recording.calls import Call
 from chaosctl.recording.recording import Recording

@@ -13,6 +13,6 @@ Each isolation level forbids certain cycles of dependencies. Write skew is an ex
 
 Each must come before the other, so the history is not serializable. Snapshot isolation allows this cycle.
 
-Start reading at `check`. `txns` parses the history, `list_append` or `rw_register` infers the `graph`, `cycles`
+Start reading at `check`. `txns` lists the transactions, `list_append` or `rw_register` infers the `graph`, `cycles`
 searches a `view` of it, and `levels` says which anomalies each level forbids.
 """

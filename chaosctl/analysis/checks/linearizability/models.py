@@ -22,6 +22,7 @@ from copy import copy
 from enum import Enum, auto
 from typing import Any, ClassVar
 
+from chaosctl.analysis.facts.micro_ops import READS, WRITES
 from chaosctl.analysis.facts.values import hashable
 
 IMPOSSIBLE: Hashable = object()
@@ -33,10 +34,6 @@ ANY_ANSWER: Hashable = object()
 
 EMPTY_ANSWERS = (None, (), "")
 """Answers that even a system without storage would give."""
-
-# Histories spell the parts of a transaction in two ways.
-TXN_READS = ("r", "read")
-TXN_WRITES = ("w", "write")
 
 
 class Reveals(Enum):
@@ -165,9 +162,9 @@ class MultiRegister(Model):
         values = dict(state)
         written = {}
         for kind, key, content in value:
-            if kind in TXN_WRITES:
+            if kind in WRITES:
                 values[key] = written[key] = content
-            elif kind not in TXN_READS:
+            elif kind not in READS:
                 raise ValueError(f"a transaction reads (r) and writes (w), and {kind!r} is neither")
             elif content is not ANY_ANSWER and values.get(key) != content:
                 return IMPOSSIBLE
@@ -183,7 +180,7 @@ class MultiRegister(Model):
             return False
         for part in value:
             match part:
-                case list([kind, _key, _content]) if kind in TXN_READS or kind in TXN_WRITES:
+                case list([kind, _key, _content]) if isinstance(kind, str) and (kind in READS or kind in WRITES):
                     continue
                 case _:
                     return False
@@ -197,17 +194,17 @@ class MultiRegister(Model):
 
     def without_answer(self, argument: Transaction) -> Transaction:
         """Return the transaction with its writes, and reads that may have answered anything."""
-        return tuple((kind, key, content if kind in TXN_WRITES else ANY_ANSWER) for kind, key, content in argument)
+        return tuple((kind, key, content if kind in WRITES else ANY_ANSWER) for kind, key, content in argument)
 
     def is_update(self, f: str, value: Transaction) -> bool:
-        return any(kind in TXN_WRITES for kind, _key, _content in value)
+        return any(kind in WRITES for kind, _key, _content in value)
 
     def observation(self, f: str, value: Transaction) -> Reveals:
         """Look for a value that another transaction wrote. Reading its own writes proves nothing."""
         written_keys: set[Hashable] = set()
         external_reads = []
         for kind, key, content in value:
-            if kind in TXN_WRITES:
+            if kind in WRITES:
                 written_keys.add(key)
             elif key not in written_keys:
                 external_reads.append((key, content))
