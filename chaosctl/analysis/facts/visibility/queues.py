@@ -11,6 +11,7 @@ from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Hashable
 
+from chaosctl.analysis.facts.log_messages import polled_logs, sent_messages
 from chaosctl.analysis.facts.values import hashable, hashable_set
 from chaosctl.analysis.facts.visibility.accesses import (
     ONLY_KEY,
@@ -52,28 +53,25 @@ def compare_queue(recording: Recording) -> Visibility:
 def compare_logs(recording: Recording) -> Visibility:
     """Compare the polls of Kafka-style logs with their sends.
 
-    A poll asks for `{key: offset}` and gets `{key: [[offset, message], ...]}`. It may stop early. So it misses only
-    the messages that it skips, or all from its offset on if it returns none.
+    A poll may stop early. So it misses only the messages that it skips, or all from its offset on if it returns none.
     """
-    writes = []
-    for call in calls_of(recording, "send"):
-        if call.outcome != "fail":
-            key, message = call.invoked.value
-            writes.append(Write(call, str(key), hashable(message)))  # A poll has its keys in an object, and so as text.
+    sent = [message for message in sent_messages(recording) if message.call.outcome != "fail"]
+    offsets = {Write(message.call, message.key, hashable(message.value)): message.offset for message in sent}
+    writes = list(offsets)
     writes_by_key = acknowledged_by_key(writes)
-    offsets = {write: write.call.result for write in writes}  # The answer to a send is the message's offset.
 
     reads = []
-    for call in successful_calls(recording, "poll"):
-        for key, first_offset in call.invoked.value.items():
-            log = call.result.get(key, [])
-            last_offset = max((offset for offset, _ in log), default=END_OF_TIME)
-            read = Read(call, key, [message for _, message in log])
-            returned_values = hashable_set(read.values)
-            for write in acknowledged_before(writes_by_key[key], call):
-                if first_offset <= offsets[write] <= last_offset and write.value not in returned_values:
-                    read.missed.append(write)
-            reads.append(read)
+    for log in polled_logs(recording):
+        first_offset = log.first_offset
+        if first_offset is None:
+            continue
+        last_offset = max(log.offsets, default=END_OF_TIME)
+        read = Read(log.call, log.key, log.values)
+        returned_values = hashable_set(read.values)
+        for write in acknowledged_before(writes_by_key[log.key], log.call):
+            if first_offset <= offsets[write] <= last_offset and write.value not in returned_values:
+                read.missed.append(write)
+        reads.append(read)
     return Visibility(writes, reads, _skipped_by_final_polls(reads), reads_whole_keys=False)
 
 
