@@ -32,6 +32,15 @@ A transfer of 5 from a0 to a1 has the legs (("a0", -5), ("a1", 5)).
 """
 
 
+class RequestedTransfer(NamedTuple):
+    """What a client's transfer asks for."""
+
+    call: Call
+    source: str
+    target: str
+    amount: int
+
+
 class Commit(NamedTuple):
     """A change of one node's balances."""
 
@@ -211,12 +220,21 @@ def calls_by_legs(recording: Recording) -> defaultdict[Legs, list[Call]]:
     return calls
 
 
+def transfer_of(call: Call) -> RequestedTransfer:
+    """Decode a transfer. Raises ValueError if its argument has another form. Jepsen numbers its accounts."""
+    match call.invoked.value:
+        case {"from": source, "to": target, "amount": amount}:
+            return RequestedTransfer(call, str(source), str(target), amount)
+    raise ValueError(f"the transfer in row {call.invoked.index} is not of the form {{from, to, amount}}")
+
+
 def legs_of(call: Call) -> Legs:
     """Return the changes that a transfer or an order asks for."""
-    value = call.invoked.value
     if call.verb == "transfer":
-        changes = {value["from"]: -value["amount"], value["to"]: value["amount"]}
+        transfer = transfer_of(call)
+        changes = {transfer.source: -transfer.amount, transfer.target: transfer.amount}
     else:
+        value = call.invoked.value
         customer = value["customer"]
         item = value["item"]
         price = value["price"]
@@ -227,7 +245,7 @@ def legs_of(call: Call) -> Legs:
 def guarantees_of(call: Call) -> Legs:
     """Return the debit that the guarantor of a transfer must be able to cover, although its account does not change."""
     value = call.invoked.value
-    return ((value["guarantor"], -value["amount"]),) if "guarantor" in value else ()
+    return ((value["guarantor"], -transfer_of(call).amount),) if "guarantor" in value else ()
 
 
 def unit_of(account: str) -> Literal["goods", "money"]:

@@ -12,7 +12,6 @@ between these bounds.
 
 from collections import Counter
 from collections.abc import Iterator
-from typing import NamedTuple
 
 from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.checks.evidence import (
@@ -32,10 +31,12 @@ from chaosctl.analysis.checks.transactions.transfers import legs_text
 from chaosctl.analysis.facts.balances import (
     Audit,
     Legs,
+    RequestedTransfer,
     balance_reads,
     calls_by_legs,
     final_audits,
     opening_balances,
+    transfer_of,
     unit_of,
     with_text_keys,
 )
@@ -219,13 +220,6 @@ def _branch_evidence(transactions: list[DistributedTransaction]) -> Iterator[Evi
 # Nodes that report nothing.
 
 
-class _Transfer(NamedTuple):
-    call: Call
-    source: str
-    target: str
-    amount: int
-
-
 def _judge_balances(recording: Recording) -> CheckResult:
     """Compare the final balances with the answers that clients received."""
     calls = calls_of(recording, "transfer")
@@ -248,18 +242,13 @@ def _judge_balances(recording: Recording) -> CheckResult:
     return passed("The final balances match the responses that clients received.", ok=acknowledged)
 
 
-def _possible_transfers(calls: list[Call]) -> list[_Transfer] | None:
+def _possible_transfers(calls: list[Call]) -> list[RequestedTransfer] | None:
     """Return the transfers that were not refused, or None if one of them is malformed."""
-    transfers = []
-    for call in calls:
-        if call.outcome == "fail":
-            continue
-        match call.invoked.value:
-            case {"from": source, "to": target, "amount": amount} if type(amount) is int:
-                transfers.append(_Transfer(call, str(source), str(target), amount))
-            case _:
-                return None
-    return transfers
+    try:
+        transfers = [transfer_of(call) for call in calls if call.outcome != "fail"]
+    except ValueError:
+        return None
+    return transfers if all(type(transfer.amount) is int for transfer in transfers) else None
 
 
 def _last_read_as_audit(recording: Recording) -> list[Audit]:
@@ -273,7 +262,9 @@ def _last_read_as_audit(recording: Recording) -> list[Audit]:
     return [Audit(reads[-1].last.node, reads[-1], with_text_keys(reads[-1].result))]
 
 
-def _find_impossible_balance(audit: Audit, opening: dict[str, int], transfers: list[_Transfer]) -> CheckResult | None:
+def _find_impossible_balance(
+    audit: Audit, opening: dict[str, int], transfers: list[RequestedTransfer]
+) -> CheckResult | None:
     """Find a balance that no choice of the transfers can explain.
 
     The audit must include a transfer that was acknowledged before the audit began. It may include any other transfer
