@@ -57,6 +57,9 @@ def add_release(run: RecordingBuilder, word: str) -> None:
         ("a:0-5 a!20 b:21-25 b!30 a!40", {}, "pass"),
         ("a:0-5 b:60-65 a!70", {"lease": 0.05}, "pass"),  # The lease of a ended after 50 ms.
         ("a:0-5 b:40-45 a!70", {"lease": 0.05}, "fail"),
+        ("a:0-70 b:60-65", {"lease": 0.05}, "pass"),  # The response to a took longer than its lease.
+        ("a:30-70 b:60-65", {"lease": 0.05}, "fail"),
+        ("b:0-1 b!2 a:5-10 b:15-20", {}, "fail"),  # An earlier release of b is no excuse.
         ("a:0-5 a!20- b:21-25", {}, "fail"),  # The service forgot that a held the lock.
         ("a:0-5 a!20x a!30 b:31-35", {}, "pass"),
         ("a:0-5 a!20? a!30- b:31-35", {}, "pass"),
@@ -66,6 +69,11 @@ def add_release(run: RecordingBuilder, word: str) -> None:
 )
 def test_a_lock_has_one_owner_at_a_time(text, options, verdict):
     assert parse_lock_history(text, **options).check("mutual-exclusion").result == verdict
+
+
+@pytest.mark.parametrize(("options", "verdict"), [({}, "fail"), ({"lease": 0.05}, "unknown")])
+def test_a_grant_after_the_end_of_a_lease_does_not_fail_linearizability(options, verdict):
+    assert parse_lock_history("a:0-5 b:60-65", **options).check("linearizable").result == verdict
 
 
 @pytest.mark.parametrize(
