@@ -6,19 +6,19 @@ Its twin then forgets everything before the final reads.
 
 from collections import defaultdict
 from random import Random
+from typing import NamedTuple
 
 import pytest
 
 from chaosctl import Semantics
-from chaosctl.analysis.metrics import measure_all
+from chaosctl.analysis.checks.isolation.levels import LEVELS
+from chaosctl.analysis.metrics import ANOMALY_METRICS, measure
+from chaosctl.analysis.verdict.checking import judge_check
+from tests.analysis import correct_systems as systems
+from tests.analysis.checks.record_services import CHECKS as CHECKS_OF_RECORDS
+from tests.analysis.checks.record_services import Service, Simulation
 from tests.analysis.checks.recording_builder import RecordingBuilder
-
-NODES = ("n1", "n2", "n3")
-OPERATION_COUNT = 80
-FINAL_READ_MS = 15_000
-
-KEYS = (7, "7", 1, True, 1.0, "a", [1, 2])
-"""Python or a conversion to text would take some of them for the same key."""
+from tests.analysis.correct_systems import FINAL_READ_MS, KEYS, NODES, OPERATION_COUNT, History
 
 VALUES = (1, 2, "1", True, 1.0, [1, 2], {"a": [1]})
 """So few that clients write each of them again."""
@@ -111,7 +111,7 @@ def history(data_type: str, seed: int, *, is_keyed: bool, forgets: bool = False)
 
 
 def measured(run: RecordingBuilder, metric: str) -> float:
-    values = measure_all(run.recording(), ())[metric].values
+    values = measure(run.recording(), [metric])[metric].values
     return next(value.value for value in values if value.phase == "all" and not value.side)
 
 
@@ -129,6 +129,77 @@ def test_a_correct_store_passes_everything_and_its_twin_fails_each_check_of_loss
     for check in CHECKS_OF_LOSS[data_type]:
         assert forgetful.check(check).result == "fail", check
     assert forgetful.check("convergence").result == "pass"
+    assert measured(forgetful, "lost-writes") > 0
+
+
+class Expected(NamedTuple):
+    """The checks and metrics of a workload, all of which a correct system must satisfy."""
+
+    checks_of_loss: tuple[str, ...]
+    """The checks that the forgetful twin must fail. It must pass the other ones."""
+    other_checks: tuple[str, ...] = ()
+    metrics: tuple[str, ...] = ("lost-writes", "stale-reads")
+
+
+LEVELS_OF_LOSS = ("strong-snapshot-isolation", "strict-serializable")
+"""At the other levels, a read may be so old that it finds nothing."""
+
+OTHER_LEVELS = tuple(level for level in LEVELS if level not in LEVELS_OF_LOSS)
+
+EXPECTED = {
+    systems.Queue: Expected(("durability", "total-queue", "fifo-queue"), ("at-most-once",)),
+    systems.Logs: Expected(("durability", "kafka")),
+    systems.Registers: Expected(("durability", "linearizable", *LEVELS_OF_LOSS), OTHER_LEVELS),
+    systems.Lists: Expected(("durability", *LEVELS_OF_LOSS), OTHER_LEVELS),
+    systems.Lock: Expected(("mutual-exclusion", "fencing-tokens"), ("free-lock-granted",), metrics=()),
+    systems.Account: Expected(
+        ("durability", "linearizable-ledger"), ("no-double-spend",), ("lost-writes", "stale-reads", "overdraft")
+    ),
+    systems.Bank: Expected(("response-matches-outcome",), ("conservation", "no-overdraft"), metrics=()),
+}
+
+
+def verdicts(run: RecordingBuilder, checks: tuple[str, ...]) -> dict[str, str]:
+    recording = run.recording()
+    return {check: judge_check(check, recording).result for check in checks}
+
+
+def anomaly_metrics(run: RecordingBuilder) -> dict[str, float]:
+    """Return the highest value of each metric of anomalies that the run has."""
+    metrics = measure(run.recording(), ANOMALY_METRICS)
+    return {name: max(each.value for each in metric.values) for name, metric in metrics.items()}
+
+
+@pytest.mark.rows(quick={"seed": [0]}, ci={"seed": [0, 1, 2, 3, 4]})
+@pytest.mark.parametrize("seed", range(100))
+@pytest.mark.parametrize("model", EXPECTED, ids=lambda model: model.workload)
+def test_a_correct_system_passes_everything_and_its_twin_fails_each_check_of_loss(model, seed):
+    checks_of_loss, other_checks, metrics = EXPECTED[model]
+    checks = checks_of_loss + other_checks
+
+    history = History(model, seed)
+    correct = history.play()
+    expected = dict.fromkeys(checks, "pass")
+    if history.has_unseen_delivery:
+        expected |= {"total-queue": "unknown", "fifo-queue": "unknown"}
+    assert verdicts(correct, checks) == expected
+    assert anomaly_metrics(correct) == dict.fromkeys(metrics, 0)
+
+    forgetful = History(model, seed).play(forgets=True)
+    assert verdicts(forgetful, checks) == dict.fromkeys(checks, "pass") | dict.fromkeys(checks_of_loss, "fail")
+    if "lost-writes" in metrics:
+        assert measured(forgetful, "lost-writes") > 0
+
+
+@pytest.mark.rows(quick=0, ci=2)
+@pytest.mark.parametrize("seed", range(20))
+def test_a_correct_service_of_records_passes_everything_and_its_twin_fails_each_check_of_loss(seed):
+    correct = Simulation(Service(), seed).run()
+    assert set(verdicts(correct, CHECKS_OF_RECORDS).values()) == {"pass"}
+    assert anomaly_metrics(correct) == {"lost-writes": 0, "stale-reads": 0}
+
+    forgetful = Simulation(Service(bug="forgets records"), seed).run()
+    assert set(verdicts(forgetful, CHECKS_OF_LOSS["register"]).values()) == {"fail"}
     assert measured(forgetful, "lost-writes") > 0
 
 

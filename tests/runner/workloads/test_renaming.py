@@ -8,6 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from chaosctl.analysis.metrics import measure_all
+from chaosctl.analysis.verdict.checking import judge_check
 from chaosctl.analysis.verdict.decide import judge
 from chaosctl.experiment.load import load
 from chaosctl.recording.files.measurements import RunMetrics
@@ -16,6 +17,7 @@ from chaosctl.recording.recording import Recording
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.workloads import WORKLOADS
 from chaosctl.support.errors import BadInput
+from tests.analysis.checks.record_services import CHECKS, Service, Simulation
 from tests.conftest import text_of
 
 SUFFIX = "-renamed"
@@ -116,6 +118,20 @@ def test_a_subclass_with_other_names_gets_the_same_verdict_and_metrics(simulate,
     metrics = measure_all(recording, ())
     verdict = judge(recording, mine.plan.experiment.expect, mine.plan.subject.check_names, metrics)
     assert findings(verdict, metrics) == expected
+
+
+@pytest.mark.thorough
+@pytest.mark.rows(ci=2)
+@pytest.mark.parametrize("bug", ["", "forgets deletes", "forgets records", "forgets requests", "forgets its index"])
+def test_records_with_other_names_get_the_same_results_and_metrics(bug):
+    def results(recording: Recording) -> bytes:
+        checks = {name: judge_check(name, recording) for name in CHECKS}
+        verdicts = {name: (check.result, check.why, check.counts) for name, check in checks.items()}
+        return msgspec.json.encode([verdicts, dict(measure_all(recording, ()))]).replace(SUFFIX.encode(), b"")
+
+    built_in = Simulation(Service(bug=bug), seed=1).run().recording()
+    mine = dataclasses.replace(built_in, info=replace(built_in.info, workload="mine.py"))
+    assert results(with_renamed_operations(mine)) == results(built_in)
 
 
 @pytest.mark.parametrize("workload", ["key-value", "g-set", "pn-counter", "kafka", "txn-list-append", "set"])

@@ -1,177 +1,18 @@
-"""The clients of `records` meet models of services, over a network that delays and loses requests and responses.
+"""Every style of a correct service of records must pass all checks, and each planted bug must fail its check."""
 
-Every style of a correct service must pass all checks, and each planted bug must fail the check that is meant for it.
-"""
-
-import heapq
-from collections.abc import Callable
-from dataclasses import dataclass, field
-from itertools import count, product
-from random import Random
+from itertools import product
 
 import pytest
-from msgspec.structs import replace
 
 from chaosctl.analysis.facts.records import records_of
 from chaosctl.analysis.facts.tombstones import unjudged_records
 from chaosctl.analysis.metrics.consistency import checked_reads, lost_writes
 from chaosctl.analysis.verdict.checking import judge_check
-from chaosctl.node.messages import ErrorCode
-from chaosctl.runner.workloads.operation_log import outcome_of, outcome_without_reply
-from chaosctl.runner.workloads.records import Records, RecordsOptions
-from tests.analysis.checks.record_histories import FINAL_READS_MS
-from tests.analysis.checks.recording_builder import RecordingBuilder
+from tests.analysis.checks.record_services import CHECKS, Service, Simulation
 
-CHECKS = (
-    "linearizable",
-    "eventual-consistency",
-    "durability",
-    "no-resurrection",
-    "unique-ids",
-    "at-most-once",
-    "list-matches-reads",
-)
 STYLES = list(
     product(("fresh", "highest", "lowest"), ("refuse", "ignore", "upsert"), (("create",), ("create", "update")))
 )
-ROUNDS, ROUND_MS = 60, 12
-CRASH_MS = 500
-TIMEOUT_MS = 60
-
-
-@dataclass
-class Service:
-    """One copy of the data. `ids` says which ID a create gets, and `on_missing` what an update of no record does."""
-
-    ids: str = "fresh"
-    on_missing: str = "refuse"
-    retried: tuple[str, ...] = ("create", "update")
-    bug: str = ""
-    values: dict[int, int] = field(default_factory=dict)
-    deleted: dict[int, int] = field(default_factory=dict)
-    applied: dict[int, int] = field(default_factory=dict)
-    """The ID of the record to which each value was written. The value stands for the idempotency key."""
-    unlisted: set[int] = field(default_factory=set)
-    last_id: int = 0
-
-    def serve(self, request: dict) -> dict:
-        f, key = request["type"], request.get("key")
-        ok = {"type": f"{f}_ok"}
-        if f == "list":
-            return ok | {"values": [value for key, value in self.values.items() if key not in self.unlisted]}
-        if f in self.retried and request["value"] in self.applied:
-            return ok | {"id": self.applied[request["value"]]}
-        if f == "create":
-            key = self._new_id()
-        elif key not in self.values and (f, self.on_missing) != ("update", "upsert"):
-            is_ignored = f != "read" and self.on_missing == "ignore"
-            return ok if is_ignored else {"type": "error", "code": int(ErrorCode.KEY_DOES_NOT_EXIST)}
-        if f == "read":
-            return ok | {"value": self.values[key]}
-        if f == "delete":
-            self.deleted[key] = self.values.pop(key)
-            self.applied = {value: holder for value, holder in self.applied.items() if holder != key}
-            return ok
-        self.values[key] = request["value"]
-        self.applied[request["value"]] = key
-        return ok | {"id": key}
-
-    def _new_id(self) -> int:
-        self.last_id += 1
-        if self.ids == "highest":
-            return max(self.values, default=0) + 1
-        if self.ids == "lowest":
-            return next(number for number in count(1) if number not in self.values)
-        return self.last_id
-
-    def crash(self) -> None:
-        match self.bug:
-            case "forgets deletes":
-                self.values |= self.deleted
-            case "forgets records":
-                self.values.clear()
-            case "forgets its last ID":
-                self.last_id = 0
-            case "forgets requests":
-                self.applied.clear()
-            case "forgets its index":
-                self.unlisted = set(self.values)
-
-
-class Simulation:
-    """Runs the workload in virtual time, in ms. The service crashes once, and is back at once."""
-
-    def __init__(self, service: Service, seed: int) -> None:
-        self.service = service
-        self.random = Random(seed)
-        promises_to_refuse = service.on_missing != "upsert"
-        options = {
-            "retried": service.retried,
-            "create_retries": 2,
-            "update_retries": 2 * ("update" in service.retried),
-            "update_refuses_deleted": promises_to_refuse,
-            "races_deletes": promises_to_refuse,
-            "follows_pages": True,
-        }
-        self.workload = Records(RecordsOptions(**options), ("n1",), {})
-        self.history = RecordingBuilder(nodes=1, subject_kind="service", workload="records", workload_options=options)
-        self._now_ms = 0.0
-        self._queue: list[tuple[float, int, Callable[[], object]]] = []
-        self._order = count()
-
-    def run(self) -> RecordingBuilder:
-        for number in range(ROUNDS):
-            self._after(number * ROUND_MS, self._race if number % 2 else self._load)
-        self._after(CRASH_MS, self._crash)
-        self._after(FINAL_READS_MS, lambda: [self._send(read) for read in self.workload.final()])
-        while self._queue:
-            self._now_ms, _, action = heapq.heappop(self._queue)
-            action()
-        return self.history.fault(CRASH_MS, CRASH_MS + 1, kind="crash", targets=["n1"])
-
-    def _after(self, delay_ms: float, action: Callable[[], object]) -> None:
-        heapq.heappush(self._queue, (self._now_ms + delay_ms, next(self._order), action))
-
-    def _race(self) -> None:
-        for invocation in self.workload.race(4, self.random):
-            self._send(invocation)
-
-    def _load(self) -> None:
-        for invocation in [self.workload.next(0, self.random), *self.workload.last_writes(3, self.random)]:
-            self._send(invocation)
-            if twin := self.workload.twin(invocation, self.random):
-                self._send(twin)
-
-    def _crash(self) -> None:
-        self.workload.saw_fault(is_start=True)
-        self.service.crash()
-
-    def _send(self, invocation) -> None:
-        sent_ms, request = self._now_ms, self.workload.request(invocation)
-
-        def end(outcome) -> None:
-            self.workload.observe(invocation, outcome)
-            result = f"{outcome.type}:{outcome.error[0]}" if outcome.error else outcome.type
-            row = {"value": invocation.value, "result": outcome.value, "final": invocation.final}
-            self.history.call(invocation.f, sent_ms, self._now_ms, result, **row)
-            self._after(0.001, lambda: self._follow(invocation, is_in_doubt=outcome.type == "info"))
-
-        def serve() -> None:
-            reply = self.service.serve(request)
-            self._after(self.random.uniform(0, 30), lambda: end(outcome_of(self.workload, invocation, reply)))
-
-        if invocation.final or self.random.random() > 0.08:
-            self._after(self.random.uniform(0, 30), serve)
-            return
-        if self.random.random() < 0.75:  # The request arrives, perhaps long after its client has given up.
-            self._after(self.random.uniform(0, 400), lambda: self.service.serve(request))
-        self._after(TIMEOUT_MS, lambda: end(outcome_without_reply(self.workload, invocation, "net-timeout")))
-
-    def _follow(self, invocation, *, is_in_doubt: bool) -> None:
-        if is_in_doubt and (retry := self.workload.retry(invocation)):
-            self._send(replace(retry, retries=invocation.retries + 1))
-        elif not invocation.final and (follow_up := self.workload.follow_up(invocation, "n1")):
-            self._send(follow_up)
 
 
 def assert_no_alarm(style: tuple, seeds: range) -> None:
