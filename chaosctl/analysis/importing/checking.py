@@ -124,7 +124,7 @@ def _if_agreed(by_rows: CheckResult, by_time: CheckResult) -> CheckResult:
 
 def _can_check_transfers(recording: Recording) -> bool:
     """Return whether "response-matches-outcome" has the opening balances, and a transfer with a known outcome."""
-    transfers = [call for call in calls_of(recording) if call.invoked.f == "transfer"]
+    transfers = calls_of(recording, "transfer")
     has_known_outcome = any(transfer.outcome != "info" for transfer in transfers)
     return has_known_outcome and bool(opening_balances(recording))
 
@@ -184,7 +184,7 @@ def _has_reacquired_lock(calls: list[Call]) -> bool:
         if call.outcome != "ok":
             continue
         process = call.invoked.process
-        if call.invoked.f != "acquire":
+        if call.verb != "acquire":
             holders.discard(process)
         elif process in holders:
             return True

@@ -229,20 +229,20 @@ def _infer_initial_values(calls: list[Call], *, keyed: bool) -> dict[str, Any]:
 def _micro_operations(call: Call, *, keyed: bool) -> list[Any]:
     """Return a call's reads and writes in the form that a transaction has, such as [["write", "x", 1]].
 
-    The first element, `f`, names the operation. A compare-and-set counts as a write of its new value.
+    The first element is the verb. A compare-and-set counts as a write of its new value.
     """
-    f = call.invoked.f
-    has_result = call.outcome == "ok" and f in ("txn", "read")
+    verb = call.verb
+    has_result = call.outcome == "ok" and verb in ("txn", "read")
     payload = call.result if has_result else call.invoked.value
-    if f == "txn":
+    if verb == "txn":
         return payload if isinstance(payload, list) else []
-    if f not in ("read", "write", "cas"):
+    if verb not in ("read", "write", "cas"):
         return []
 
     key, value = payload if keyed else (DEFAULT_KEY, payload)
-    if f == "cas":
+    if verb == "cas":
         value = value[1]  # [old, new]
-    return [[f, key, value]]
+    return [[verb, key, value]]
 
 
 def _initial_value(history: _KeyHistory) -> object:

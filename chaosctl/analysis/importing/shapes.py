@@ -56,12 +56,12 @@ def has_micro_operations(calls: list[Call], names: Collection[str]) -> bool:
 
 def is_bank(calls: list[Call]) -> bool:
     """Return whether reads answer all balances, by account."""
-    return all(isinstance(call.result, dict) for call in calls if call.invoked.f == "read" and call.outcome == "ok")
+    return all(isinstance(call.result, dict) for call in calls if call.verb == "read" and call.outcome == "ok")
 
 
 def reads_return_lists(calls: list[Call]) -> bool:
     """Return whether all reads and drains return lists."""
-    return all(isinstance(call.result, list | None) for call in calls if call.invoked.f in ("read", "drain"))
+    return all(isinstance(call.result, list | None) for call in calls if call.verb in ("read", "drain"))
 
 
 def is_kafka(calls: list[Call]) -> bool:
@@ -104,12 +104,12 @@ def writes_add_to_set(calls: list[Call]) -> bool:
 
     In `write 1`, `write 2`, `read [1, 2]`, the names suggest a register. But no client wrote a list, so this is a set.
     """
-    if {call.invoked.f for call in calls} != {"read", "write"}:
+    if {call.verb for call in calls} != {"read", "write"}:
         return False
     arguments = []
     results = []
     for call in calls:
-        if call.invoked.f == "write":
+        if call.verb == "write":
             arguments.append(call.invoked.value)
         elif call.result is not None:
             results.append(call.result)
@@ -160,7 +160,7 @@ def with_owners(recording: Recording) -> Recording:
 def _fencing_token(call: Call) -> int | None:
     """Return the token of an imported acquire, if it has one. Hazelcast's 0 stands for none."""
     token = _first_field(call, TOKEN_FIELDS)
-    if call.invoked.f == "acquire" and type(token) is int and token != 0:
+    if call.verb == "acquire" and type(token) is int and token != 0:
         return token
     return None
 

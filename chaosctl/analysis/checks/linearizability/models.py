@@ -1,7 +1,7 @@
 """Sequential specifications of the data types that `linearizable` can check.
 
 A model is a deterministic state machine: `apply` returns the next state, or IMPOSSIBLE if the operation cannot have had
-its result in this state. `f` is the verb of the operation, as in Jepsen's histories.
+its result in this state. `verb` is what the workload declares for the operation, whatever its name is.
 
     Register().apply(1, "cas", (1, 2))  # 2
     Register().apply(2, "read", 1)      # IMPOSSIBLE
@@ -51,7 +51,7 @@ class Model:
     """Base class of the specifications. States and values must be hashable."""
 
     operations: ClassVar[frozenset[str]]
-    """The names of all operations. The sets below are subsets of it."""
+    """The verbs of all operations. The sets below are subsets of it."""
     reads: ClassVar[frozenset[str]] = frozenset()
     """Operations that return the whole state and do not change it."""
     result_operations: ClassVar[frozenset[str]] = frozenset()
@@ -75,7 +75,7 @@ class Model:
     initial: Hashable = None
     """The state before the first operation."""
 
-    def apply(self, state: Any, f: str, value: Any) -> Hashable:
+    def apply(self, state: Any, verb: str, value: Any) -> Hashable:
         """Return the state after an operation with this value, or IMPOSSIBLE."""
         raise NotImplementedError
 
@@ -89,8 +89,8 @@ class Model:
         model.initial = self.state_of(hashable(value))
         return model
 
-    def accepts(self, f: str, value: object) -> bool:
-        """Return whether the value has the right form for `f`. An initial value is checked as a "read"."""
+    def accepts(self, verb: str, value: object) -> bool:
+        """Return whether the value has the right form for `verb`. An initial value is checked as a "read"."""
         return True
 
     def may_become(self, state: Any, answer: Any) -> bool:
@@ -101,15 +101,15 @@ class Model:
         """Return the value to use for an indeterminate operation in `result_operations`."""
         return ANY_ANSWER
 
-    def is_update(self, f: str, value: Any) -> bool:
+    def is_update(self, verb: str, value: Any) -> bool:
         """Return whether the operation stores something that later answers can show."""
-        return f not in self.result_operations
+        return verb not in self.result_operations
 
-    def observation(self, f: str, value: Any) -> Reveals:
+    def observation(self, verb: str, value: Any) -> Reveals:
         """Return what a successful operation with this value shows about earlier updates."""
-        if f == "cas":  # It has no result, but its success shows that the register held the expected value.
+        if verb == "cas":  # It has no result, but its success shows that the register held the expected value.
             return Reveals.UPDATE
-        if f not in self.result_operations:
+        if verb not in self.result_operations:
             return Reveals.NOT_A_READ
         return Reveals.NO_UPDATE if value in EMPTY_ANSWERS else Reveals.UPDATE
 
@@ -125,13 +125,13 @@ class Register(Model):
     result_operations = reads
     blind_updates = frozenset({"write"})
 
-    def accepts(self, f: str, value: object) -> bool:
-        return f != "cas" or (isinstance(value, list) and len(value) == 2)
+    def accepts(self, verb: str, value: object) -> bool:
+        return verb != "cas" or (isinstance(value, list) and len(value) == 2)
 
-    def apply(self, state: Hashable, f: str, value: Any) -> Any:
-        if f == "write":
+    def apply(self, state: Hashable, verb: str, value: Any) -> Any:
+        if verb == "write":
             return value
-        if f == "cas":
+        if verb == "cas":
             old, new = value
             return new if state == old else IMPOSSIBLE
         return state if state == value else IMPOSSIBLE
@@ -157,7 +157,7 @@ class MultiRegister(Model):
 
     initial: Registers = frozenset()
 
-    def apply(self, state: Registers, f: str, value: Transaction) -> Hashable:
+    def apply(self, state: Registers, verb: str, value: Transaction) -> Hashable:
         """Return the state after a transaction, which sees what it has written itself."""
         values = dict(state)
         written = {}
@@ -175,7 +175,7 @@ class MultiRegister(Model):
         changed = [(key, content) for key, content in written.items() if content is not None]
         return frozenset(unchanged + changed)
 
-    def accepts(self, f: str, value: object) -> bool:
+    def accepts(self, verb: str, value: object) -> bool:
         if not isinstance(value, list):
             return False
         for part in value:
@@ -196,10 +196,10 @@ class MultiRegister(Model):
         """Return the transaction with its writes, and reads that may have answered anything."""
         return tuple((kind, key, content if kind in WRITES else ANY_ANSWER) for kind, key, content in argument)
 
-    def is_update(self, f: str, value: Transaction) -> bool:
+    def is_update(self, verb: str, value: Transaction) -> bool:
         return any(kind in WRITES for kind, _key, _content in value)
 
-    def observation(self, f: str, value: Transaction) -> Reveals:
+    def observation(self, verb: str, value: Transaction) -> Reveals:
         """Look for a value that another transaction wrote. Reading its own writes proves nothing."""
         written_keys: set[Hashable] = set()
         external_reads = []
@@ -226,10 +226,10 @@ class KeyValue(Model):
     blind_updates = frozenset({"put"})
     resets = frozenset({"put"})
 
-    def apply(self, state: Hashable, f: str, value: Hashable) -> Hashable:
-        if f == "put":
+    def apply(self, state: Hashable, verb: str, value: Hashable) -> Hashable:
+        if verb == "put":
             return value
-        if f == "append":
+        if verb == "append":
             return _as_text(state) + _as_text(value)
         return state if state == value else IMPOSSIBLE
 
@@ -245,16 +245,16 @@ class Counter(Model):
     result_operations = reads
     initial: Hashable = 0
 
-    def apply(self, state: int, f: str, value: int | None) -> Hashable:
-        if f == "read":
+    def apply(self, state: int, verb: str, value: int | None) -> Hashable:
+        if verb == "read":
             return state if state == value else IMPOSSIBLE
         return state + (1 if value is None else value)
 
-    def accepts(self, f: str, value: object) -> bool:
-        return type(value) is int or (f == "increment" and value is None)
+    def accepts(self, verb: str, value: object) -> bool:
+        return type(value) is int or (verb == "increment" and value is None)
 
-    def observation(self, f: str, value: Any) -> Reveals:
-        if f != "read":
+    def observation(self, verb: str, value: Any) -> Reveals:
+        if verb != "read":
             return Reveals.NOT_A_READ
         return Reveals.NO_UPDATE if value == 0 else Reveals.UPDATE
 
@@ -268,12 +268,12 @@ class Mutex(Model):
     operations = frozenset({"acquire", "release"})
     initial: Hashable = "free"
 
-    def accepts(self, f: str, value: object) -> bool:
+    def accepts(self, verb: str, value: object) -> bool:
         """Reject initial values, which callers check as a "read". A lock always starts free."""
-        return f != "read"
+        return verb != "read"
 
-    def apply(self, state: Any, f: str, value: Any) -> Hashable:
-        if f == "acquire":
+    def apply(self, state: Any, verb: str, value: Any) -> Hashable:
+        if verb == "acquire":
             return "held" if state == "free" else IMPOSSIBLE
         return "free" if state == "held" else IMPOSSIBLE
 
@@ -292,11 +292,11 @@ class OwnerAwareMutex(Mutex):
     is_reentrant: ClassVar[bool] = False
     initial: Hashable = (None, 0, None)
 
-    def apply(self, state: LockState, f: str, value: tuple[Hashable, int | None]) -> Hashable:
+    def apply(self, state: LockState, verb: str, value: tuple[Hashable, int | None]) -> Hashable:
         holder, depth, highest_token = state
         owner, token = value
         is_holder = depth > 0 and (holder == owner or None in (holder, owner))
-        if f == "release":
+        if verb == "release":
             if not is_holder:
                 return IMPOSSIBLE
             next_holder = holder if depth > 1 else None
@@ -332,17 +332,17 @@ class Queue(Model):
     result_operations = frozenset({"dequeue"})
     initial: Hashable = ()
 
-    def apply(self, state: Elements, f: str, value: Hashable) -> Hashable:
-        if f == "enqueue":
+    def apply(self, state: Elements, verb: str, value: Hashable) -> Hashable:
+        if verb == "enqueue":
             return (*state, value)
         if value is ANY_ANSWER:  # An indeterminate dequeue takes whatever is oldest.
             return state[1:]
         oldest = state[0] if state else None
         return state[1:] if oldest == value else IMPOSSIBLE
 
-    def accepts(self, f: str, value: object) -> bool:
+    def accepts(self, verb: str, value: object) -> bool:
         """Require a list as the initial value, which callers check as a "read". A queue has no other reads."""
-        return f != "read" or isinstance(value, list)
+        return verb != "read" or isinstance(value, list)
 
     def state_of(self, answer: Any) -> Any:
         return answer or ()
@@ -358,15 +358,15 @@ class Set(Model):
     resets = frozenset({"remove"})
     initial: Hashable = frozenset()
 
-    def apply(self, state: frozenset[Hashable], f: str, value: Hashable) -> Hashable:
-        if f == "add":
+    def apply(self, state: frozenset[Hashable], verb: str, value: Hashable) -> Hashable:
+        if verb == "add":
             return state | {value}
-        if f == "remove":
+        if verb == "remove":
             return state - {value}
         return state if state == self.state_of(value) else IMPOSSIBLE
 
-    def accepts(self, f: str, value: object) -> bool:
-        return f != "read" or value is None or isinstance(value, list)
+    def accepts(self, verb: str, value: object) -> bool:
+        return verb != "read" or value is None or isinstance(value, list)
 
     def state_of(self, answer: Any) -> Any:
         elements = frozenset(answer or ())
@@ -385,13 +385,13 @@ class Log(Model):
     result_operations = reads
     initial: Hashable = ()
 
-    def apply(self, state: Elements, f: str, value: Hashable) -> Hashable:
-        if f == "append":
+    def apply(self, state: Elements, verb: str, value: Hashable) -> Hashable:
+        if verb == "append":
             return (*state, value)
         return state if state == self.state_of(value) else IMPOSSIBLE
 
-    def accepts(self, f: str, value: object) -> bool:
-        return f != "read" or value is None or isinstance(value, list)
+    def accepts(self, verb: str, value: object) -> bool:
+        return verb != "read" or value is None or isinstance(value, list)
 
     def state_of(self, answer: Any) -> Any:
         return answer or ()
