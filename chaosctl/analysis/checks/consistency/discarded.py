@@ -7,6 +7,7 @@ A replica gives up data in two ways, and reports both:
 """
 
 from collections import defaultdict
+from collections.abc import Hashable
 from typing import NamedTuple
 
 import msgspec
@@ -21,7 +22,7 @@ from chaosctl.analysis.facts.values import hashable
 from chaosctl.analysis.facts.visibility.accesses import accesses_of
 from chaosctl.analysis.verdict.result import CheckResult, passed, violated
 from chaosctl.recording.event_types.storage import Discarded, Stored
-from chaosctl.recording.events import events_of, incarnation_of, json_key
+from chaosctl.recording.events import events_of, incarnation_of
 from chaosctl.recording.recording import Recording
 
 
@@ -52,11 +53,11 @@ class _StoredKey(NamedTuple):
 
 def _find_revived_version(recording: Recording) -> CheckResult | None:
     """Find a replica that stored a version of a key again after it had stored another one."""
-    current: dict[_StoredKey, bytes] = {}
-    replaced: defaultdict[_StoredKey, set[bytes]] = defaultdict(set)
+    current: dict[_StoredKey, Hashable] = {}
+    replaced: defaultdict[_StoredKey, set[Hashable]] = defaultdict(set)
     for event in events_of(recording, Stored):
         stored_key = _StoredKey(event.node, incarnation_of(event), stored_name(event.key))
-        version = json_key(event.version)
+        version = hashable(event.version)
         if version in replaced[stored_key]:
             why = f"{event.node} reverted to a version of key {event.key} that it had overwritten."
             finding = violated(why, event_evidence(event, f"stored version {value_text(event.version)} again"))
