@@ -1,7 +1,8 @@
 """Builds the kinds of `Damage` that checks of many data types state."""
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 
+from chaosctl.analysis.facts.visibility.accesses import Visibility, Write
 from chaosctl.recording.files.verdict_document import CheckResult, CountedAnomaly, Damage
 
 MISSING_WRITES: tuple[CountedAnomaly, ...] = ("lost-writes", "unreplicated-writes")
@@ -33,3 +34,11 @@ def missing_at_end(acknowledged_ns: Iterable[int], noun: str) -> Damage:
     """
     effect = "missing from a final read"
     return Damage.of_cases(acknowledged_ns, f"acknowledged {noun}", effect, counted_as=MISSING_WRITES)
+
+
+def lost_or_missing(writes: Collection[Write], visibility: Visibility, noun: str) -> tuple[Damage, Damage]:
+    """Return the damage of those of these writes that are lost, and of the others, which a final read only lacks."""
+    lost_ns = [write.call.ended_ns for write in writes if write in visibility.lost]
+    others_ns = [write.call.ended_ns for write in writes if write not in visibility.lost]
+    lost = Damage.of_cases(lost_ns, f"acknowledged {noun}", "lost", counted_as=MISSING_WRITES)
+    return lost, missing_at_end(others_ns, noun)

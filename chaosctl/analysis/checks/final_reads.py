@@ -7,18 +7,52 @@ so the other nodes must have its updates.
 
 chaosctl marks the final reads of its own runs. A history that another tool recorded may have no such marks. There, the
 reads that began after the last update count as final.
+
+No check decides by itself whether a write is lost. It asks `visibility_of`, for which `as_declared` and
+`as_single_object` supply what a history may lack: the meaning of its operations, and the marks of its final reads.
 """
+
+import dataclasses
 
 from msgspec.structs import replace
 
+from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.facts.damaged_files import damaged_nodes
 from chaosctl.analysis.facts.visibility import visibility_of
-from chaosctl.analysis.verdict.advice import still_settling
+from chaosctl.analysis.facts.visibility.accesses import missed_by_final_reads
+from chaosctl.analysis.facts.visibility.pages import PAGE_ADVICE
+from chaosctl.analysis.facts.visibility.unread import held_by_unread_nodes
+from chaosctl.analysis.verdict.advice import still_settling, too_few_final_reads
 from chaosctl.analysis.verdict.result import CheckResult, passed, untested
-from chaosctl.recording.calls import Call
+from chaosctl.recording.calls import Call, calls_of
 from chaosctl.recording.files.verdict_document import Overdue
 from chaosctl.recording.recording import Recording
+from chaosctl.recording.semantics import Semantics
 from chaosctl.support.units import NS_PER_S
+
+
+def as_declared(recording: Recording, semantics: Semantics) -> Recording:
+    """Return the recording with this declaration, unless its workload has one. Naming a check says as much."""
+    if recording.info.semantics is not None and recording.info.semantics.verbs:
+        return recording
+    return dataclasses.replace(recording, info=replace(recording.info, semantics=semantics))
+
+
+def as_single_object(recording: Recording, data_type: str, finals: list[Call]) -> Recording:
+    """Return the recording `as_declared` for one set or counter. An imported history gets its nodes and marks too.
+
+    Its other successful reads are left out, because they show no loss, and comparing them takes long.
+    """
+    declared = as_declared(recording, Semantics.with_usual_names(data_type, is_keyed=False))
+    if recording.info.nodes:
+        return declared
+    rows = [replace(row, final=True) for call in finals for row in call.rows]
+    for call in calls_of(recording):
+        if call.verb != "read" or call.outcome != "ok":
+            rows += call.rows
+    rows.sort(key=lambda row: row.index)
+    nodes = tuple(sorted({row.node for row in rows if row.final}))
+    return dataclasses.replace(declared, operations=rows, info=replace(declared.info, nodes=nodes))
 
 
 def no_final_read() -> CheckResult:
@@ -54,6 +88,23 @@ def why_still_lagging(recording: Recording) -> CheckResult | None:
         return None
     lag_s = visibility.lag_ns / NS_PER_S
     return still_settling(recording, f"The final reads lack recent writes, but reads lagged by up to {lag_s:.3g} s.")
+
+
+def why_paged(recording: Recording) -> CheckResult | None:
+    """Return an unknown result if the reads of a set may be only its first page."""
+    if size := visibility_of(recording).page_size:
+        why = f"The reads may be only a first page, because they stop growing at {count_text(size, 'element')}."
+        return untested(why).with_advice(PAGE_ADVICE)
+    return None
+
+
+def why_held_elsewhere(recording: Recording) -> CheckResult | None:
+    """Return an unknown result if the final reads lack updates that an unread node may still have."""
+    visibility = visibility_of(recording)
+    held = held_by_unread_nodes(recording, visibility.writes)
+    if held and missed_by_final_reads(visibility.reads):
+        return too_few_final_reads(recording, why_unread({write.call.node for write in held}))
+    return None
 
 
 def result_of_prefix(reads: list[Call]) -> CheckResult:

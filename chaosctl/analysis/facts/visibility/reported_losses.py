@@ -36,21 +36,24 @@ from chaosctl.support.units import END_OF_TIME
 
 def with_reported_losses(recording: Recording, seen_by_clients: Visibility) -> Visibility:
     """Refine what clients saw with what the nodes report. This may change `unmerged` and `oldest_hidden` of reads."""
-    # No event says which values a delete has replaced, so only reads can show a loss on a deleted key.
-    deleted_keys = {write.key for write in seen_by_clients.writes if write.value == TOMBSTONE}
-    values_at_end = final_values([read for read in seen_by_clients.reads if read.key not in deleted_keys])
+    values_at_end = _final_values(seen_by_clients)
     if replacements := events_of(recording, Replaced):
         return _with_replacements(recording, seen_by_clients, replacements, values_at_end)
     return _with_discards(seen_by_clients, discarded_writes(recording), values_at_end)
 
 
-def final_values(reads: list[Read]) -> ValuesByName:
-    """Return for each key the values that any node returned in a final read."""
-    values: ValuesByName = {}
-    for read in reads:
-        if read.call.invoked.final:
-            values.setdefault(stored_name(read.key), set()).update(hashable_set(read.values))
-    return values
+def unreplaced_writes(recording: Recording, visibility: Visibility) -> set[Write]:
+    """Return the acknowledged writes from which no final value descends, if the store reports what writes replace.
+
+    If 3 replaced 2 and 2 replaced 1, a final value of 3 accounts for all three writes, but not for a concurrent 4.
+    That alone does not make 4 lost, because a register may let a concurrent or newer write win.
+    """
+    replacements = events_of(recording, Replaced)
+    if not replacements:
+        return set()
+    values_at_end = _final_values(visibility)
+    gone = set(map(_as_key_value, visibility.writes)) - with_ancestors(values_at_end, replacements)
+    return set(_checkable_writes(visibility, gone, values_at_end))
 
 
 def was_discarded(write: Write, event: Discarded) -> bool:
@@ -89,6 +92,19 @@ def older_winners(recording: Recording, writes: list[Write]) -> list[OlderWinner
                 found.setdefault((loser, winner), OlderWinner(event, loser, winner))
         newest_beaten[winner] = max(newest_beaten[winner], newest_beaten[dropped], key=attrgetter("invocation_index"))
     return list(found.values())
+
+
+def _final_values(seen: Visibility) -> ValuesByName:
+    """Return for each key the values that any node returned in a final read.
+
+    Deleted keys are left out. No event says which values a delete has replaced, so only reads can show a loss there.
+    """
+    deleted_keys = {write.key for write in seen.writes if write.value == TOMBSTONE}
+    values: ValuesByName = {}
+    for read in seen.reads:
+        if read.call.invoked.final and read.key not in deleted_keys:
+            values.setdefault(stored_name(read.key), set()).update(hashable_set(read.values))
+    return values
 
 
 def _with_replacements(
