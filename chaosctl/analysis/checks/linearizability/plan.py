@@ -158,7 +158,7 @@ class ObjectOperation(msgspec.Struct, frozen=True, gc=False):
     number: int
     """Identifies the operation for the caller."""
     f: str
-    """The name of the operation, such as "read"."""
+    """The verb of the operation, such as "read", whatever its name is."""
     value: Any
     """The result for operations in `Model.result_operations`, otherwise the argument."""
     invocation_row: int
