@@ -20,6 +20,7 @@ from chaosctl.recording.event_types.runner import NotRecovered
 from chaosctl.recording.events import events_of
 from chaosctl.recording.recording import Recording, cached_per_recording
 from chaosctl.recording.records import NOT_SENT, Operation, Outcome
+from chaosctl.recording.semantics import KEY_NOUN
 from chaosctl.support.units import END_OF_TIME, NS_PER_S
 
 READ_ONLY_TXN = "read-only txn"
@@ -45,6 +46,8 @@ class Call(msgspec.Struct, gc=False):
     """A response after this time counts against availability."""
     verb: str
     """What the operation does, such as "read", whatever its name is (`semantics.py`)."""
+    key_noun: str
+    """What reports call the object on which it acts, such as "key" or "record"."""
 
     @property
     def kind(self) -> str:
@@ -202,6 +205,7 @@ def permanently_rejected(recording: Recording) -> dict[tuple[str, str], int]:
 @cached_per_recording
 def _all_calls(recording: Recording) -> list[Call]:
     timeout_ns = round(recording.info.timeout * NS_PER_S)
+    key_noun = recording.info.semantics.key_noun if recording.info.semantics else KEY_NOUN
     calls: list[Call] = []
     open_positions: dict[int, int] = {}  # For each process, where its open call is in `calls`.
     for row in recording.operations:
@@ -209,7 +213,7 @@ def _all_calls(recording: Recording) -> list[Call]:
             # If this process still has an open call, the new one replaces it. The old one stays without a completion.
             open_positions[row.process] = len(calls)
             due_ns = row.time - row.waited
-            calls.append(Call(row, None, due_ns + timeout_ns, recording.info.verb_of(row.f)))
+            calls.append(Call(row, None, due_ns + timeout_ns, recording.info.verb_of(row.f), key_noun))
         elif row.process in open_positions:
             calls[open_positions.pop(row.process)].completed = row
     return calls

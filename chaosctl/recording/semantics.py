@@ -41,6 +41,9 @@ VERBS: dict[str, tuple[str, ...]] = {
 USUAL_VERBS = {"broadcast": "add"}
 """Without a declaration, the name of an operation is its verb, except for this name of Maelstrom."""
 
+KEY_NOUN = "key"
+RECORD_NOUN = "record"
+
 
 class Semantics(msgspec.Struct, frozen=True):
     """The data type on which a workload acts, and the verb of each operation. Raises ValueError for unknown words."""
@@ -67,6 +70,11 @@ class Semantics(msgspec.Struct, frozen=True):
     def with_usual_names(cls, data_type: str, *, is_keyed: bool = True) -> "Semantics":
         """Return the declaration in which each operation has the name of its verb."""
         return cls(data_type, {verb: verb for verb in VERBS[data_type]}, is_keyed)
+
+    @property
+    def key_noun(self) -> str:
+        """What reports call the object that a key names, as in "record 16"."""
+        return RECORD_NOUN if self.data_type == "records" else KEY_NOUN
 
 
 def verb_of(semantics: Semantics | None, operation: str) -> str:

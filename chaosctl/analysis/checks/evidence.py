@@ -117,6 +117,11 @@ def responder_name(call: Call) -> str:
     return call.last.node or caller_name(call)
 
 
+def key_name(call: Call, key: object) -> str:
+    """Return the name of the object on which a call acts: "key 1", or "record 16" with the service's ID as `key`."""
+    return f"{call.key_noun} {value_text(key)}"
+
+
 def call_text(call: Call, key: Hashable = None, *, mark_unanswered: bool = True) -> str:
     """Return a successful or unanswered call as a sentence: "c5 wrote 42 to key 1 through n5".
 
@@ -144,7 +149,7 @@ def call_text(call: Call, key: Hashable = None, *, mark_unanswered: bool = True)
 
     def key_text(preposition: str) -> str:
         """Return " to key 1" for the preposition "to", or nothing if the call has no key."""
-        return f" {preposition} key {value_text(key)}" if _starts_with_key(call.invoked.value, key) else ""
+        return f" {preposition} {key_name(call, key)}" if _starts_with_key(call.invoked.value, key) else ""
 
     caller = caller_name(call)
     if verb in ("write", "put") and not has_result:

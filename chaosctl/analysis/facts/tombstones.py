@@ -33,7 +33,7 @@ from chaosctl.node.messages import ErrorCode, error_name
 from chaosctl.recording.calls import Call, calls_of
 from chaosctl.recording.recording import Recording, RunInfo, cached_per_recording
 from chaosctl.recording.records import Operation, Outcome
-from chaosctl.recording.semantics import VERBS, Semantics
+from chaosctl.recording.semantics import RECORD_NOUN, VERBS, Semantics
 from chaosctl.support.units import END_OF_TIME
 
 TOMBSTONE = "(deleted)"
@@ -57,14 +57,16 @@ def _translated(recording: Recording) -> Recording | None:
     info = recording.info
     if info.data_type == "records":
         rows = _rows_of_records(recording)
+        declare: type[Semantics] = _RecordsAsRegisters
     elif info.data_type == "register" and calls_of(recording, "delete"):
         rows = _rows_of_keys(recording)
+        declare = Semantics
     else:
         return None
     assert info.semantics is not None, "only a declaration gives a data type"
     as_writes = dict.fromkeys(("create", "update", "delete"), "write")
     verbs = {name: as_writes.get(verb, verb) for name, verb in info.semantics.verbs.items() if verb != "list"}
-    semantics = Semantics("register", verbs, info.semantics.is_keyed)
+    semantics = declare("register", verbs, info.semantics.is_keyed)
     operations = sorted(rows, key=attrgetter("index"))
     return dataclasses.replace(
         recording,
@@ -127,6 +129,14 @@ def _new_values_from_null(cas: Call, *, is_keyed: bool) -> list[object]:
 
 
 # Records.
+
+
+class _RecordsAsRegisters(Semantics, frozen=True):
+    """Checks judge these objects as registers, but still report them as records."""
+
+    @property
+    def key_noun(self) -> str:
+        return RECORD_NOUN
 
 
 def _rows_of_records(recording: Recording) -> Iterator[Operation]:

@@ -49,6 +49,7 @@ from chaosctl.reports.sequence.words import (
     request_words,
 )
 from chaosctl.reports.wording.formatting import time_text
+from chaosctl.reports.wording.record_ids import call_with_id
 from chaosctl.support.text import printable
 from chaosctl.support.units import END_OF_TIME, to_ns
 
@@ -65,7 +66,7 @@ class TraceSteps:
         recording = run.recording
         self._info = recording.info
         self._opening_balances = opening_balances(recording)
-        self._calls = {call.last.index: call for call in calls_of(recording)}
+        self._calls = {call.last.index: call_with_id(recording, call) for call in calls_of(recording)}
         self._final_reads = {call.invoked.index for call in calls_of(recording) if call.invoked.final}
         self._actions = [entry for entry in entries if isinstance(entry, Action)]
 

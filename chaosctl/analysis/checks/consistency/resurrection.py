@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.checks.damage import CAME_BACK, MISSED_WRITES, MISSING_WRITES
-from chaosctl.analysis.checks.evidence import caller_name, operation_evidence, value_text
+from chaosctl.analysis.checks.evidence import caller_name, key_name, operation_evidence, value_text
 from chaosctl.analysis.checks.final_reads import why_still_lagging
 from chaosctl.analysis.checks.needs import CompleteRun, Succeeded
 from chaosctl.analysis.facts.resurrections import Resurrection, may_read_stale, resurrections_of
@@ -84,13 +84,12 @@ def _what_happened(info: RunInfo, delete: Call, read: Call) -> tuple[str, str]:
     """Return a clause for the delete, and one for the read."""
     is_keyed = info.semantics is None or info.semantics.is_keyed
     key, argument = delete.invoked.value if is_keyed else (None, delete.invoked.value)
-    noun = "record" if info.data_type == "records" else "key"
     if info.verb_of(delete.invoked.f) == "delete":
-        name = f"{noun} {value_text(key)}" if is_keyed else "the value"
+        name = key_name(delete, key) if is_keyed else "the value"
         value = value_text(read.result[1] if is_keyed else read.result)
         deleted = f"{caller_name(delete)} deleted {name} through {delete.node}"
         return deleted, f"{read.node} returned {name} again: {value}"
     element = f"element {value_text(argument)}"
-    origin = f" from key {value_text(key)}" if is_keyed else ""
+    origin = f" from {key_name(delete, key)}" if is_keyed else ""
     removed = f"{caller_name(delete)} removed {element}{origin} through {delete.node}"
     return removed, f"{read.node} returned the removed {element}"

@@ -11,7 +11,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from chaosctl.analysis.checks.check import Timing
-from chaosctl.analysis.checks.evidence import caller_name, count_text, operation_evidence, value_text
+from chaosctl.analysis.checks.evidence import caller_name, count_text, key_name, operation_evidence, value_text
 from chaosctl.analysis.checks.needs import CompleteRun, Sent
 from chaosctl.analysis.facts.phases import Phases
 from chaosctl.analysis.facts.records import RecordHistory, RecordIndex, id_in, records_of
@@ -69,6 +69,10 @@ def _first_clash(holders: list[tuple[RecordHistory, Call]]) -> tuple[Call, Call]
     return None
 
 
+def _record_name(record: RecordHistory) -> str:
+    return key_name(record.calls[0], record.key)
+
+
 def _create_evidence(create: Call) -> Evidence:
     created = f"{caller_name(create)} created {value_text(create.result[1])} through {create.node}"
     return operation_evidence(create.last, f"{created}, and received ID {value_text(id_in(create))}")
@@ -114,7 +118,7 @@ def judge_repeats(recording: Recording) -> CheckResult:
         for verb, cases in effects.items()
     ]
     first = min((each for cases in effects.values() for each in cases), key=lambda each: each.time_ns)
-    why = f"A request for record {value_text(first.record.key)} was applied again, although it had the same {{id}}."
+    why = f"A request for {_record_name(first.record)} was applied again, although it had the same {{id}}."
     return violated(why, *first.evidence, repeated=repeated.total()).with_damage(*damages)
 
 
@@ -166,7 +170,7 @@ def _may_take_effect_between(write: Call, first: Call, last: Call) -> bool:
 
 
 def _update_evidence(record: RecordHistory, first: Call, newer: Call, repeat: Call, read: Call) -> list[Evidence]:
-    name, value = f"record {value_text(record.key)}", value_text(first.result[1])
+    name, value = _record_name(record), value_text(first.result[1])
     return [
         operation_evidence(first.last, f"{caller_name(first)} updated {name} to {value} through {first.node}"),
         operation_evidence(newer.last, f"{newer.node} had the newer value {value_text(newer.result[1])}"),
@@ -334,7 +338,7 @@ def _report_list(recording: Recording, comparison: _Comparison) -> CheckResult:
     counts = Counter(each.kind for each in mismatches)
     damages = [Damage(count, "record", kind.value) for kind, count in counts.most_common()]
     record, kind, value = next(each for each in mismatches if each.kind.value == damages[0].effect)
-    name = f"value {value_text(value)}" if record.key is None else f"record {value_text(record.key)}"
+    name = f"value {value_text(value)}" if record.key is None else _record_name(record)
     listing = {
         _Kind.LACKING: f"{call.node} served the list without {name}",
         _Kind.REPEATED: f"{call.node} listed {name} twice",

@@ -24,7 +24,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from chaosctl.analysis.checks.damage import MISSED_WRITES
-from chaosctl.analysis.checks.evidence import call_text, responder_name, timed_evidence, value_text
+from chaosctl.analysis.checks.evidence import call_text, key_name, responder_name, timed_evidence, value_text
 from chaosctl.analysis.checks.linearizability.models import Model
 from chaosctl.analysis.checks.linearizability.plan import NO_VALUE, ObjectOperation
 from chaosctl.analysis.checks.linearizability.search import LinearizationResult, search
@@ -239,7 +239,7 @@ def _compared_value(
     valid = counterexample.instead[:MAX_SHOWN_VALID_ANSWERS]
     if valid != counterexample.instead:
         valid.append("...")
-    name = operation.f if key is None else f"key {value_text(key)}"
+    name = operation.f if key is None else key_name(call, key)
     return ComparedValue(f"{name} through {responder_name(call)}", " or ".join(valid), _state_text(operation.observed))
 
 

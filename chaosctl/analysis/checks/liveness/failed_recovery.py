@@ -19,9 +19,11 @@ from statistics import median
 
 from msgspec.structs import replace
 
+from chaosctl.analysis.checks.evidence import key_name
 from chaosctl.analysis.facts.damaged_files import damaged_nodes
 from chaosctl.analysis.facts.overloads import overloads_of
 from chaosctl.analysis.facts.phases import Phases
+from chaosctl.analysis.facts.records import records_of
 from chaosctl.analysis.verdict.advice import (
     MAX_ERROR_CHARS,
     SLOW_SYSTEM_HEADROOM,
@@ -180,7 +182,7 @@ def _may_have_lost_each_attempt(recording: Recording, outage: NotRecovered, oper
 # Wording.
 
 
-def _symptom_text(outage: NotRecovered, worst: UnavailableOperation) -> str:
+def _symptom_text(recording: Recording, outage: NotRecovered, worst: UnavailableOperation) -> str:
     """Describe the worst operation, with all nodes that fail it alike: "n1 remained unavailable for write"."""
     alike = [other for other in outage.unserved if other.kind == worst.kind and other.is_required == worst.is_required]
     nodes = ", ".join(dict.fromkeys(other.node for other in alike if other.key == worst.key))
@@ -188,7 +190,7 @@ def _symptom_text(outage: NotRecovered, worst: UnavailableOperation) -> str:
         case "fails":
             operation = f"the final {worst.kind}" if worst.is_final else worst.kind
             if worst.key:
-                operation += f" of key {worst.key}"
+                operation += f" of {_object_name(recording, worst.key)}"
             return f"{nodes} remained unavailable for {operation}"
         case "refuses":
             return f"{nodes} rejected every {worst.kind}"
@@ -198,9 +200,17 @@ def _symptom_text(outage: NotRecovered, worst: UnavailableOperation) -> str:
             return worst.error  # It is a whole clause, such as "n2 did not name the leader".
 
 
+def _object_name(recording: Recording, key: str) -> str:
+    """Name a key that the runner has probed. The runner knows a record by its name, but the user by its ID."""
+    for name, record in records_of(recording).by_name.items():
+        if str(name) == key:
+            return key_name(record.calls[0], record.key)
+    return f"key {key}"
+
+
 def _outage_text(recording: Recording, outage: NotRecovered, worst: UnavailableOperation) -> str:
     """Say what was not served, for how long chaosctl waited, and whether a restart helped."""
-    text = _symptom_text(outage, worst)
+    text = _symptom_text(recording, outage, worst)
 
     # A stepwise run applies one fault at a time and waits for the recovery after each, so we can name the cause.
     earlier_faults = [fault.row for fault in Phases.of(recording).faults if fault.start_ns < outage.until_ns]
