@@ -91,41 +91,57 @@ def _rows_of_keys(recording: Recording) -> Iterator[Operation]:
         else:
             calls_by_key[hashable(call.invoked.value[0] if is_keyed else None)].append(call)
     for calls in calls_by_key.values():
-        yield from _rows_of_key(info, calls, is_keyed=is_keyed)
+        yield from _Key(info, calls, is_keyed=is_keyed).rows()
 
 
-def _rows_of_key(info: RunInfo, calls: list[Call], *, is_keyed: bool) -> Iterator[Operation]:
-    def on_key(value: object) -> object:
-        return [calls[0].invoked.value[0], value] if is_keyed else value
+class _Key:
+    """The calls of one key, which it restates as those of a register."""
 
-    changes = [call for call in calls if call.verb != "read" and call.outcome != "fail"]
-    deletes = [call for call in changes if call.verb == "delete"]
-    delete_sent_index = min((call.invoked.index for call in deletes), default=END_OF_TIME)
-    changed_index = min((call.last.index for call in changes if call.outcome == "ok"), default=END_OF_TIME)
-    for call in calls:
-        is_empty_read = call.verb == "read" and call.outcome == "ok" and call.result == on_key(None)
-        if is_empty_read or (call.verb == "delete" and call.error == MISSING):
-            if call.last.index < delete_sent_index:
-                yield from _as_read(info, call, on_key(None), on_key(None))
-            elif changed_index < call.invoked.index:  # Or else it may show the initial state too, and proves nothing.
-                yield from _as_read(info, call, on_key(None), on_key(TOMBSTONE))
-        elif call.verb == "delete":
-            yield from _as_write(call, call, call.outcome, on_key(TOMBSTONE))
-        elif call.verb == "cas" and deletes and (new_values := _new_values_from_null(call, is_keyed=is_keyed)):
-            # It may have found the tombstone as well as null, so its condition proves nothing.
-            write = next((each for each in changes if each.verb == "write"), deletes[0])
-            for row in _as_write(call, call, call.outcome, on_key(*new_values)):
-                yield replace(row, f=write.invoked.f)
-        else:
-            yield from call.rows
+    def __init__(self, info: RunInfo, calls: list[Call], *, is_keyed: bool) -> None:
+        self._info = info
+        self._calls = calls
+        self._is_keyed = is_keyed
+        self._changes = [call for call in calls if call.verb != "read" and call.outcome != "fail"]
+        self._deletes = [call for call in self._changes if call.verb == "delete"]
+        self._delete_sent_index = min((call.invoked.index for call in self._deletes), default=END_OF_TIME)
+        acknowledged = [call for call in self._changes if call.outcome == "ok"]
+        self._changed_index = min((call.last.index for call in acknowledged), default=END_OF_TIME)
 
+    def rows(self) -> Iterator[Operation]:
+        for call in self._calls:
+            if self._is_miss(call):
+                yield from self._rows_of_miss(call)
+            elif call.verb == "delete":
+                yield from _as_write(call, call, call.outcome, self._with_key(TOMBSTONE))
+            elif call.verb == "cas" and self._deletes:
+                yield from self._rows_of_cas(call)
+            else:
+                yield from call.rows
 
-def _new_values_from_null(cas: Call, *, is_keyed: bool) -> list[object]:
-    """Return a list with the new value of a cas that expects no value, or else an empty list."""
-    match cas.invoked.value[1] if is_keyed else cas.invoked.value:
-        case [None, new]:
-            return [new]
-    return []
+    def _is_miss(self, call: Call) -> bool:
+        if call.verb == "delete":
+            return call.error == MISSING
+        return call.verb == "read" and call.outcome == "ok" and call.result == self._with_key(None)
+
+    def _rows_of_miss(self, miss: Call) -> Iterator[Operation]:
+        """Yield a read of null or of the tombstone. A miss that may show either proves nothing, and gets no rows."""
+        if miss.last.index < self._delete_sent_index:
+            yield from _as_read(self._info, miss, self._with_key(None), self._with_key(None))
+        elif self._changed_index < miss.invoked.index:
+            yield from _as_read(self._info, miss, self._with_key(None), self._with_key(TOMBSTONE))
+
+    def _rows_of_cas(self, cas: Call) -> Iterator[Operation]:
+        """Yield a cas from null as a write. It may have found the tombstone too, so its condition proves nothing."""
+        match cas.invoked.value[1] if self._is_keyed else cas.invoked.value:
+            case [None, new]:
+                write = next((call for call in self._changes if call.verb == "write"), self._deletes[0])
+                for row in _as_write(cas, cas, cas.outcome, self._with_key(new)):
+                    yield replace(row, f=write.invoked.f)
+            case _:
+                yield from cas.rows
+
+    def _with_key(self, value: object) -> object:
+        return [self._calls[0].invoked.value[0], value] if self._is_keyed else value
 
 
 # Records.

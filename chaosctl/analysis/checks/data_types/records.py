@@ -138,22 +138,38 @@ def _second_update(recording: Recording, record: RecordHistory, attempts: list[C
     """
     if may_read_stale(recording.info) or record in unjudged_records(recording):
         return None
-    value = attempts[0].invoked.value[1]
-    first = min((call for call in attempts if call.outcome == "ok"), key=lambda call: call.last.index)
-    newer_values = [each for each, calls in record.attempts.items() if calls[0].invoked.index > first.last.index]
-    sightings = [call for call in record.calls if call.outcome == "ok" and _shows_value(record, call)]
-    for read in (call for call in sightings if call.result[1] == value and call not in attempts):
-        earlier = [call for call in sightings if call.node == read.node and call.last.index < read.invoked.index]
-        newer = next((call for call in reversed(earlier) if call.result[1] in newer_values), None)
-        if newer and not _has_fault_between(recording, newer, read):
-            for repeat in attempts:
-                if _may_take_effect_between(repeat, newer, read):
-                    return _SecondEffect(record, _update_evidence(record, first, newer, repeat, read))
+    acknowledged = [call for call in attempts if call.outcome == "ok"]
+    first = min(acknowledged, key=lambda call: call.last.index)
+    for newer, read in _reversions(record, first):
+        if _has_fault_between(recording, newer, read):
+            continue
+        for repeat in attempts:
+            if _may_take_effect_between(repeat, newer, read):
+                return _SecondEffect(record, _update_evidence(record, first, newer, repeat, read))
     return None
 
 
+def _reversions(record: RecordHistory, update: Call) -> Iterator[tuple[Call, Call]]:
+    """Yield each read of an update's value, preceded by the last call that showed a newer value at the same node."""
+    value = update.invoked.value[1]
+    newer_values = [each for each, calls in record.attempts.items() if calls[0].invoked.index > update.last.index]
+    sightings = [call for call in record.calls if _shows_value(record, call)]
+    newer_sightings = [call for call in sightings if call.result[1] in newer_values]
+    for read in sightings:
+        if read.verb == "read" and read.result[1] == value:
+            earlier = [call for call in newer_sightings if _precedes_at_one_node(call, read)]
+            if earlier:
+                yield earlier[-1], read
+
+
+def _precedes_at_one_node(first: Call, second: Call) -> bool:
+    return first.node == second.node and first.last.index < second.invoked.index
+
+
 def _shows_value(record: RecordHistory, call: Call) -> bool:
-    """Return whether a success shows the value that the record had. That of a repeat may only be a stored response."""
+    """Return whether a call shows the value that the record had. A repeat may only get a stored response."""
+    if call.outcome != "ok":
+        return False
     if call.verb == "update":
         return call is record.attempts[call.invoked.value[1]][0]
     return call.verb == "read"
@@ -270,15 +286,27 @@ def _mismatch(
     """Compare the listed values of a record with the value that its read has found."""
     if repeats := [value for value, count in Counter(listed).items() if count > 1]:
         return _Mismatch(record, _Kind.REPEATED, repeats[0])
-    extra = [value for value in listed if value not in found_values]
-    # An indeterminate create may have made a record with an unknown ID, even after the delete of the known one.
-    if any(call.outcome == "info" for call in record.creates) and (record.key is None or record.delete):
-        extra = [value for value in extra if value != record.name]
-    if records.owner_of(found) is record and found not in listed:
-        return _Mismatch(record, _Kind.OUTDATED, extra[0]) if extra else _Mismatch(record, _Kind.LACKING, found)
+    extra = _unexplained_values(record, listed, found_values)
+    is_unlisted = records.owner_of(found) is record and found not in listed
+    if is_unlisted and extra:
+        return _Mismatch(record, _Kind.OUTDATED, extra[0])
+    if is_unlisted:
+        return _Mismatch(record, _Kind.LACKING, found)
+    if extra and found in listed:
+        return _Mismatch(record, _Kind.REPEATED, extra[0])
     if extra:
-        return _Mismatch(record, _Kind.REPEATED if found in listed else _Kind.EXTRA, extra[0])
+        return _Mismatch(record, _Kind.EXTRA, extra[0])
     return None
+
+
+def _unexplained_values(record: RecordHistory, listed: list[object], found_values: set[object]) -> list[object]:
+    """Return the listed values of a record that no read has found, and that no indeterminate create explains."""
+    unread = [value for value in listed if value not in found_values]
+    # An indeterminate create may have made a record with an unknown ID, even after the delete of the known one.
+    has_indeterminate_create = any(call.outcome == "info" for call in record.creates)
+    if has_indeterminate_create and (record.key is None or record.delete):
+        return [value for value in unread if value != record.name]
+    return unread
 
 
 def _may_be_page(recording: Recording, comparison: _Comparison) -> bool:
