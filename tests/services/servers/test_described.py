@@ -96,6 +96,36 @@ def test_a_database_is_serializable_through_a_crash(run_file):
 
 @pytest.mark.processes
 @pytest.mark.conformance
+@pytest.mark.parametrize(
+    ("server", "nodes", "options", "workload", "operation"),
+    [
+        ("etcd", 3, "", "key-value", "delete"),
+        ("zookeeper", 3, "write_first = true", "key-value", "delete"),
+        ("redis-sentinel", 1, 'appendfsync = "always"', "key-value", "delete"),
+        ("redis-sentinel", 1, 'appendfsync = "always"', "g-set", "remove"),
+        ("postgresql", 1, "", "g-set", "remove"),
+        ("mariadb", 1, "", "g-set", "remove"),
+    ],
+)
+def test_what_a_server_has_deleted_stays_deleted_through_a_crash(run_file, server, nodes, options, workload, operation):
+    Path("deletes.toml").write_text(f"""
+        duration = "3s"
+        wait_for_recovery = true
+        system = {{ nodes = {nodes}, service = {{ kind = "{server}", options = {{ {options} }} }} }}
+        workload = {{ kind = "{workload}", rate = 40, timeout = "10s", options.{operation}s = 0.2 }}
+        faults = [{{ kind = "crash", target = "all", at = "1500ms", restart_after = "200ms" }}]
+    """)
+    run = run_file(Path("deletes.toml").absolute())
+    assert run.verdict == "pass", run.why
+    assert run.finished.verdict.checks["no-resurrection"].result == "pass"
+    recording = run.finished.recording
+    crash_ns = min(row.time for row in recording.faults if row.phase == "applied")
+    deleted_ns = [row.time for row in recording.operations if row.f == operation and row.type == "ok"]
+    assert min(deleted_ns) < crash_ns < max(deleted_ns)
+
+
+@pytest.mark.processes
+@pytest.mark.conformance
 @pytest.mark.parametrize("network", ["streams", "packets"])
 def test_etcd_is_linearizable_under_every_fault(run_file, network):
     if network == "packets" and (refused := why_namespaces_are_forbidden()):
