@@ -27,6 +27,7 @@ from chaosctl.reports.details.tables import overall_value
 from chaosctl.reports.screen.answer import answer_of, brief_answer
 from chaosctl.reports.screen.clients import clients_clause
 from chaosctl.reports.screen.values import NOT_MEASURED, measured_text
+from chaosctl.reports.wording.record_ids import call_with_id
 from chaosctl.runner.result import RunResult
 from chaosctl.support.error_messages import converting_errors
 from chaosctl.support.errors import ChaosctlError
@@ -103,9 +104,12 @@ class ClientCard(NamedTuple):
 def client_card(view: ShownRun, now_ns: int) -> ClientCard:
     """Return the card at this time. The challenge is judged from the same data, so it cannot contradict the card."""
     info = replace(view.info, load_end_ns=now_ns + 1, end_ns=now_ns + 1)
-    calls = calls_of(Recording(info, rows_between(view.rows.operations, 0, now_ns)))
+    recording = Recording(info, rows_between(view.rows.operations, 0, now_ns))
+    calls = calls_of(recording)
     answers = [
-        CardLine(f"{call.node}: {exchange_words(call, view.plan.workload)}", _is_unserved(call))
+        CardLine(
+            f"{call.node}: {exchange_words(call_with_id(recording, call), view.plan.workload)}", _is_unserved(call)
+        )
         for call in calls[-MAX_ANSWERS:]
     ]
     lines: list[CardLine] = []

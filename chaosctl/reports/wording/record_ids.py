@@ -38,5 +38,6 @@ def _shown_rows(recording: Recording) -> dict[int, Operation]:
 
 def _shown_value(record: RecordHistory, call: Call, row: Operation) -> object:
     if call.verb != "create":
-        return [record.key, (row if row.type == "ok" else call.invoked).value[1]]
+        key = record.name if record.key is None else record.key  # A script may name a record that has no ID.
+        return [key, (row if row.type == "ok" else call.invoked).value[1]]
     return {"id": id_in(call)} if row.type == "ok" else record.name
