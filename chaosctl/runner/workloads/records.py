@@ -19,7 +19,7 @@ The exception to rule 2 is a service whose update rejects a deleted record. Ther
 All attempts of one write have the same value, from which the adapter derives their common `{id}`.
 """
 
-from collections import Counter, deque
+from collections import Counter, defaultdict, deque
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 from itertools import count, cycle, islice
@@ -144,6 +144,7 @@ class Records(Workload):
         self._unfinished: Counter[int] = Counter()  # By record: the attempts of writes that may still take effect.
         self._unread: dict[int, None] = {}  # An ordered set: the records written since the last `read_back`.
         self._rejected_step: Invocation | None = None
+        self._scripted_writes: defaultdict[int | None, list[Invocation]] = defaultdict(list)  # By value.
         self._due_deletes: Counter[str] = Counter()  # By node.
         self._old_position = 0  # In `_records`: where the search for the next old record to delete goes on.
 
@@ -349,6 +350,18 @@ class Records(Workload):
     def script_value(self, f: str, value: Any) -> Any:
         return value if f in ("update", "list") else value[0]
 
+    def small_script(self) -> list[Invocation]:
+        """Return only creates, which may get one ID. Any other operation needs the ID from an earlier response."""
+        values = range(FIRST_VALUE, FIRST_VALUE + self.verified_operations)
+        return self.spread(*(Invocation("create", [value, value]) for value in values))
+
+    def later_examples(self, count: int) -> list[Invocation]:
+        """Return operations on the first record. Updates get the values that `count` examples of creates leave free."""
+        first_free = FIRST_VALUE + count
+        updates = [Invocation("update", [FIRST_VALUE, value]) for value in range(first_free, first_free + count)]
+        examples = [self.read(FIRST_VALUE), *updates, Invocation("delete", [FIRST_VALUE, None])]
+        return [each for each in examples if each.f in self.options.sends]
+
     def admit_scripted(self, invocation: Invocation) -> str:
         """Hold a script to the rules of the load. Only the run shows whether its times permit that."""
         why_not = self._why_forbidden(invocation)
@@ -356,10 +369,11 @@ class Records(Workload):
             self._rejected_step = invocation
         elif invocation.f != "read":
             self._begin(invocation)
+            self._scripted_writes[invocation.value[1]].append(invocation)
         return why_not
 
     def _why_forbidden(self, invocation: Invocation) -> str:
-        name, _value = invocation.value
+        name, value = invocation.value
         if invocation.f != "create" and name not in self._by_name:
             return f"the create of {name} was not acknowledged"
         if invocation.f == "read":
@@ -368,7 +382,15 @@ class Records(Workload):
             return f"the record of {name} may have been deleted"
         if invocation.f == "delete" and self._unfinished[name]:
             return f"a write to the record of {name} may still take effect"
+        if invocation.f != "delete" and not all(
+            self._may_repeat(each, invocation) for each in self._scripted_writes[value]
+        ):
+            return f"the value {value} was written before, and only an operation with `retries` may be repeated"
         return ""
+
+    def _may_repeat(self, earlier: Invocation, write: Invocation) -> bool:
+        """Return whether a write may have the value of an earlier one. Checks take both for attempts of one write."""
+        return write.f in self.options.retried and (write.f, write.value) == (earlier.f, earlier.value)
 
     # Requests and their outcomes.
 
@@ -426,6 +448,8 @@ class Records(Workload):
         if not self._unfinished[name]:
             del self._unfinished[name]
         if outcome.type == "fail":
+            if self._scripted_writes.get(value):  # Without an effect, it leaves its value free.
+                self._scripted_writes[value].pop()
             return
 
         self._in_doubt.pop(value, None)

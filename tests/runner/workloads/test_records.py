@@ -147,3 +147,22 @@ def test_a_script_cannot_break_the_rules():
     assert all([is_sent("create", 1), is_sent("create", 2), is_sent("update", [2, 3], "info"), is_sent("delete", 1)])
     assert not any([is_sent("delete", 1), is_sent("update", [1, 4]), is_sent("delete", 2), is_sent("delete", 2)])
     assert is_sent("read", 1)
+
+
+@pytest.mark.parametrize(
+    ("options", "first_outcome", "second", "is_sent"),
+    [
+        ({}, "ok", ("create", 2), False),
+        ({}, "info", ("create", 2), False),
+        ({}, "fail", ("create", 2), True),
+        (RETRIES, "ok", ("create", 2), True),
+        (RETRIES, "ok", ("update", [1, 2]), False),
+    ],
+)
+def test_a_script_writes_a_value_again_only_as_a_promised_retry(options, first_outcome, second, is_sent):
+    workload = records(**options)
+    for value, outcome in ((1, "ok"), (2, first_outcome)):
+        create = workload.scripted("create", value)
+        assert not workload.admit_scripted(create)
+        workload.observe(create, Outcome(outcome, [value, value, f"id-{value}"]))
+    assert (workload.admit_scripted(workload.scripted(*second)) == "") == is_sent
