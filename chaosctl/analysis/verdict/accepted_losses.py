@@ -7,6 +7,9 @@ A lost write also violates other checks, such as `linearizable`, but only if a c
 That luck must not decide the verdict. So a failed check runs again, on a history in which the keys with an accepted
 loss end at the moment of that loss. If it then passes, all its violations concerned those keys, and it is
 *waived* in this run. No loss explains an earlier violation, or a value that nobody wrote, so those still fail.
+
+A limit accepts only what `lost-writes` counts. So under a limit, deleted data may come back only if its delete is one
+of the lost writes.
 """
 
 from collections import defaultdict
@@ -18,17 +21,20 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from chaosctl.analysis.checks import DURABILITY, load_check
+from chaosctl.analysis.checks.consistency.resurrection import NO_RESURRECTION, judge_resurrections
 from chaosctl.analysis.facts.phases import FaultPeriod, Phases
 from chaosctl.analysis.facts.records import records_of
 from chaosctl.analysis.facts.registers import stored_name
+from chaosctl.analysis.facts.resurrections import resurrections_of
 from chaosctl.analysis.facts.values import hashable, hashable_set
 from chaosctl.analysis.facts.visibility import has_independent_keys, visibility_of
 from chaosctl.analysis.facts.visibility.accesses import Visibility, Write, object_calls
 from chaosctl.analysis.facts.visibility.registers import conflict_losers
 from chaosctl.analysis.facts.visibility.reported_losses import OlderWinner, displaced_by_older, older_winners
 from chaosctl.analysis.metrics.consistency import lost_writes
-from chaosctl.analysis.verdict.blame import damage_seen_ns
+from chaosctl.analysis.verdict.blame import damage_seen_ns, with_blamed_fault
 from chaosctl.analysis.verdict.checking import judge_check
+from chaosctl.analysis.verdict.liveness import decide_overdue
 from chaosctl.analysis.verdict.losses import faults_between, losses_of
 from chaosctl.analysis.verdict.result import CheckResult, Evidence, Rank, Verdict, untested
 from chaosctl.experiment.guarantees import why_loss_is_allowed
@@ -48,13 +54,14 @@ class Judged(NamedTuple):
 def apply_accepted_losses(recording: Recording, checks: dict[str, CheckResult], must_fail: Collection[str]) -> Judged:
     """Return the results of a run's checks, given what its file accepts. Each check of `must_fail` keeps a result."""
     judged = Judged(dict(checks), {})
-    has_failed = DURABILITY in checks and checks[DURABILITY].result is Verdict.FAIL
     # A replica that never catches up is no loss, so nothing accepts it.
-    if has_failed and not visibility_of(recording).unreplicated:
+    if _has_failed(checks, DURABILITY) and not visibility_of(recording).unreplicated:
         causes = list(_possible_causes(recording).values())
         allowed_stops = [[fault for fault in faults if _why_may_lose(fault, recording)] for faults in causes]
         if why := _why_accepted(recording, causes):
             _waive(recording, judged, f"violated only on keys with lost writes, and {why}")
+            if _is_within_limit(recording):
+                _keep_uncounted_resurrections(recording, checks, judged)
         elif all(allowed_stops):  # But another fault may have lost one of the writes.
             _waive(recording, judged, "violated only on keys with lost writes")
             del judged.waived[DURABILITY]
@@ -70,17 +77,25 @@ def apply_accepted_losses(recording: Recording, checks: dict[str, CheckResult], 
     return judged
 
 
+def _has_failed(checks: dict[str, CheckResult], name: str) -> bool:
+    return name in checks and checks[name].result is Verdict.FAIL
+
+
 # Whether the file accepts the loss.
 
 
 def _why_accepted(recording: Recording, causes: list[tuple[FaultPeriod, ...]]) -> str:
     """Return a clause that quotes what accepts all lost writes, or "" if nothing does."""
-    if lost_writes(recording).lost_count <= recording.info.contract.accepted_lost_writes:
+    if _is_within_limit(recording):
         return "a threshold allows that many"
     if recording.info.contract.accepts_older_winners and _have_all_lost_to_older(recording):
         return "each lost against an older write by design"
     reasons = [_why_may_lose(fault, recording) for faults in causes for fault in faults]
     return reasons[0] if reasons and all(causes) and all(reasons) else ""
+
+
+def _is_within_limit(recording: Recording) -> bool:
+    return lost_writes(recording).lost_count <= recording.info.contract.accepted_lost_writes
 
 
 def _have_all_lost_to_older(recording: Recording) -> bool:
@@ -134,6 +149,18 @@ def _waive(recording: Recording, judged: Judged, why: str) -> None:
             judged.waived[name] = why
 
 
+def _keep_uncounted_resurrections(recording: Recording, checks: dict[str, CheckResult], judged: Judged) -> None:
+    """Judge again what came back although its delete is no lost write. Its key may have been set apart all the same."""
+    if not _has_failed(checks, NO_RESURRECTION) or _has_failed(judged.checks, NO_RESURRECTION):
+        return
+    original = checks[NO_RESURRECTION]
+    lost = visibility_of(recording).lost
+    if uncounted := [case for case in resurrections_of(recording).cases if case.delete not in lost]:
+        finding = replace(judge_resurrections(recording, uncounted), rank=original.rank, anomaly=original.anomaly)
+        judged.checks[NO_RESURRECTION] = with_blamed_fault(decide_overdue(finding, recording), recording)
+        judged.waived.pop(NO_RESURRECTION, None)
+
+
 def _other_violation(name: str, result: CheckResult, recording: Recording) -> CheckResult | None:
     """Return what a failed check finds apart from the lost writes, or None if it finds nothing else."""
     if name == DURABILITY:
@@ -144,9 +171,12 @@ def _other_violation(name: str, result: CheckResult, recording: Recording) -> Ch
         is_only_loss = bool(result.damage) and all("lost-writes" in damage.counted_as for damage in result.damage)
         return None if is_only_loss else result
 
-    remainder = judge_check(name, replace_recording(recording, operations=_history_without_loss(recording)))
+    other_keys = replace_recording(recording, operations=_history_without_loss(recording))
+    remainder = judge_check(name, other_keys)
     visibility = visibility_of(recording)
     has_other_keys = bool({write.key for write in visibility.writes} - _keys_with_loss(visibility))
+    if name == NO_RESURRECTION:  # It judges only the keys with a delete.
+        has_other_keys = resurrections_of(other_keys).compared_count > 0
     has_nothing_to_judge = remainder.result is Verdict.UNKNOWN and not has_other_keys
     return None if remainder.result is Verdict.PASS or has_nothing_to_judge else remainder
 

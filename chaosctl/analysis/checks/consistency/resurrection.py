@@ -18,6 +18,8 @@ from chaosctl.recording.calls import Call
 from chaosctl.recording.files.verdict_document import Overdue
 from chaosctl.recording.recording import Recording, RunInfo
 
+NO_RESURRECTION = "no-resurrection"
+
 
 class NoResurrection:
     """A deleted record or key, or an element that was removed from a set, never comes back.
@@ -26,7 +28,10 @@ class NoResurrection:
     that is missing from a log or a snapshot, and a replica that missed the delete and finds no tombstone.
 
     If the system may serve stale reads, as with `promise = "eventual"`, only the final reads count. A write that the
-    deleting node had not seen may then win against the delete.
+    deleting node had not seen may then win against the delete, unless a node has returned first the write and then
+    the delete.
+
+    A threshold on `lost-writes` accepts a record that came back only if it counts the delete as a lost write.
     """
 
     anomaly = Anomaly("resurrected data", is_main=False)
@@ -41,20 +46,29 @@ class NoResurrection:
             return too_few_operations(recording, f"No {unit} could be compared with a later read.")
         if not cases:
             return passed(f"No {unit} came back.", deletes=compared_count)
-        if not any(case.proof for case in cases):
-            return _report(recording, [(case, case.reads[0]) for case in cases], "returned by a stale read")
-        finding = report_resurrections(recording)
-        if not may_read_stale(recording.info):
-            return finding
-        oldest = min(cases, key=lambda case: case.delete.ack_index)  # The delete may still be on its way.
-        since_ns, until_ns = oldest.delete.call.ended_ns, max(oldest.reads[-1].call.sent_ns, recording.info.end_ns + 1)
-        waiting = Overdue(since_ns, recording.info.nodes, settle_time_ns(recording), until_ns)
-        return why_still_lagging(recording) or replace(finding, overdue=waiting)
+        return judge_resurrections(recording, cases)
+
+
+def judge_resurrections(recording: Recording, cases: Sequence[Resurrection]) -> CheckResult:
+    """Return the result for these cases, of which there is at least one."""
+    if not any(case.proof for case in cases):
+        return _report(recording, [(case, case.reads[0]) for case in cases], "returned by a stale read")
+    finding = _report_proven(recording, cases)
+    if not may_read_stale(recording.info):
+        return finding
+    oldest = min(cases, key=lambda case: case.delete.ack_index)  # The delete may still be on its way.
+    since_ns, until_ns = oldest.delete.call.ended_ns, max(oldest.reads[-1].call.sent_ns, recording.info.end_ns + 1)
+    waiting = Overdue(since_ns, recording.info.nodes, settle_time_ns(recording), until_ns)
+    return why_still_lagging(recording) or replace(finding, overdue=waiting)
 
 
 def report_resurrections(recording: Recording) -> CheckResult:
     """Return the finding for what came back. Something must have."""
-    proven = [(case, case.proof) for case in resurrections_of(recording).cases if case.proof]
+    return _report_proven(recording, resurrections_of(recording).cases)
+
+
+def _report_proven(recording: Recording, cases: Sequence[Resurrection]) -> CheckResult:
+    proven = [(case, case.proof) for case in cases if case.proof]
     return replace(_report(recording, proven, CAME_BACK), tells_loss=True)
 
 

@@ -244,3 +244,23 @@ def test_an_accepted_loss_excuses_the_id_that_it_frees(other_read, still_failing
     checks = {name: run.check(name) for name in ("durability", "linearizable", "unique-ids", "list-matches-reads")}
     judged = apply_accepted_losses(run.recording(), checks, must_fail=())
     assert {name for name, check in judged.checks.items() if check.result != "pass"} == still_failing
+
+
+@pytest.mark.parametrize(
+    ("history", "is_waived"),
+    [
+        ("delete 1; crash; final 1 1; final 3 3", True),
+        # Record 3 is the one lost write. The delete of 1 is none, because an update has revived its record.
+        ("update 3 4; delete 1 slow; update 1 2; crash; final 1 2; final 3 3", False),
+        ("update 3 4; delete 1; crash; read 1 1; final 1 none; final 3 3", False),
+        ("delete 1; create 2 id=5; crash; read 1 1; final 1 none; final 2 none; final 3 3", False),
+    ],
+)
+def test_a_threshold_excuses_only_the_deletes_that_it_counts(history, is_waived):
+    run = records_run(f"create 1 id=5; create 3 id=6; {history}", options=REFUSES_DELETED, accepted_lost_writes=1)
+    checks = {name: run.check(name) for name in ("durability", "no-resurrection")}
+    judged = apply_accepted_losses(run.recording(), checks, must_fail=())
+    assert lost_writes(run.recording()).lost_count == 1
+    assert "durability" in judged.waived
+    assert ("no-resurrection" in judged.waived) == is_waived
+    assert is_waived or judged.checks["no-resurrection"].result == "fail"
