@@ -25,10 +25,13 @@ def records_run(text: str, *, nodes: int = 1, options: dict | None = None, **inf
     run = RecordingBuilder(
         nodes=nodes, workload="records", workload_options={"follows_pages": False} | (options or {}), **info_fields
     )
+    offset_ms = 0
     for number, clause in enumerate(text.split(";")):
         f, *words = clause.split()
         is_final = f in ("final", "list")
-        begin_ms = number * STEP_MS + (FINAL_READS_MS if is_final else 0)
+        if is_final:
+            offset_ms = FINAL_READS_MS
+        begin_ms = number * STEP_MS + offset_ms
         if f == "crash":
             run.fault(begin_ms, begin_ms + 5, kind="crash", name="crash", targets=["n1"])
             continue

@@ -8,19 +8,23 @@ It appends each change to a log before it responds, so it survives a crash of it
     soft        a deleted record is still returned, with "deleted": true
     strict      a repeated request gets a 422, and no copy of the first response
     pages       a list has seven records on each page, with a cursor, a URL, and the header Link
+    lags        a list shows the records as they were three seconds ago
 
-    keys-in-memory, forgets-deletes     the bugs: a restart loses the idempotency keys, or the deletes
+    keys-in-memory, forgets-deletes, forgets-index
+                the bugs: a restart loses the idempotency keys, the deletes, or which records to list
 """
 
 import json
 import sys
 import threading
+import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from socketserver import TCPServer
 from urllib.parse import parse_qs, urlsplit
 
 PAGE_SIZE = 7
+LAG_S = 3
 
 
 class Store:
@@ -29,15 +33,20 @@ class Store:
         self.words = words
         self.records = {}
         self.ids_by_key = {}
+        self.index = []  # Each change, with the time from which a list shows it.
         for line in log.read_text().splitlines() if log.exists() else ():
             change = json.loads(line)
             if not (change["deleted"] and "forgets-deletes" in words):
                 self.apply(change)
         if "keys-in-memory" in words:
             self.ids_by_key.clear()
+        if "forgets-index" in words:
+            self.index.clear()
 
     def apply(self, change):
         self.records[change["id"]] = {"text": change["text"], "deleted": change["deleted"]}
+        listed_s = time.monotonic() + (LAG_S if "lags" in self.words else 0)
+        self.index.append((listed_s, change["id"], self.records[change["id"]]))
         if change["key"]:
             self.ids_by_key[change["key"]] = change["id"]
 
@@ -81,7 +90,8 @@ class Store:
         return 202 if "accepted" in self.words else 200, {"id": name if "digits" in self.words else int(name)}, headers
 
     def page(self, start):
-        items = [record for record in self.records.values() if not record["deleted"]]
+        indexed = {name: record for listed_s, name, record in self.index if listed_s <= time.monotonic()}
+        items = [record for record in indexed.values() if not record["deleted"]]
         end = start + PAGE_SIZE if "pages" in self.words else len(items)
         if end >= len(items):
             return 200, {"items": items[start:], "cursor": None}, {}

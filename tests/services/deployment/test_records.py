@@ -88,6 +88,15 @@ def test_a_bug_fails_at_a_crash_of_the_file(on_processes, bug, changes, check):
 
 
 @pytest.mark.conformance
+@pytest.mark.parametrize(("words", "result"), [("lags", "pass"), ("pages", "unknown"), ("forgets-index", "fail")])
+def test_a_list_fails_only_if_neither_time_nor_a_page_explains_it(on_processes, monkeypatch, words, result):
+    monkeypatch.setattr(preflight, "READ_RETRY_S", 0.3)
+    run = on_processes(experiment(words, {}), overrides=["recovery_timeout=8s"])
+    assert run.finished.verdict.checks["list-matches-reads"].result == result
+    assert ends_as(run.finished.verdict, result), run.why
+
+
+@pytest.mark.conformance
 def test_a_set_with_pages_loses_nothing(on_processes):
     operations = {"add": 'post = "/notes", body = { text = "{element}" }', "read": paged('next = "url"')["list"]}
     run = on_processes(experiment("pages", {}, workload='kind = "g-set", rate = 20', operations=operations))

@@ -4,7 +4,7 @@
 """
 
 from collections import Counter, defaultdict
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from enum import Enum
 from typing import NamedTuple
 
@@ -17,18 +17,17 @@ from chaosctl.analysis.facts.phases import Phases
 from chaosctl.analysis.facts.records import RecordHistory, RecordIndex, id_in, records_of
 from chaosctl.analysis.facts.resurrections import may_read_stale
 from chaosctl.analysis.facts.tombstones import unjudged_records, value_found
-from chaosctl.analysis.facts.visibility.lag import settle_time_ns
 from chaosctl.analysis.facts.visibility.pages import (
     PAGE_ADVICE,
-    USUAL_PAGE_SIZES,
-    is_cut_at_fault,
     may_have_unread_pages,
 )
 from chaosctl.analysis.verdict.advice import too_few_final_reads, too_few_operations
 from chaosctl.analysis.verdict.result import Anomaly, CheckResult, Damage, Evidence, Rank, passed, untested, violated
-from chaosctl.recording.calls import Call, successful_calls
+from chaosctl.recording.calls import Call, calls_of, successful_calls
 from chaosctl.recording.files.verdict_document import Overdue
 from chaosctl.recording.recording import Recording
+
+LIST_MATCHES_READS = "list-matches-reads"
 
 # IDs.
 
@@ -204,8 +203,11 @@ class ListMatchesReads:
     The usual cause of a violation is an index or a cache that a crash leaves behind the records. Values that no client
     sent are ignored. So is the value of an indeterminate create, because no client has an ID with which to read it.
 
-    Clients list only at the end, because pages may skip and repeat records while they change. If the file has no `next`
-    and the list may be only the first page, the result is unknown.
+    Clients list only at the end, because pages may skip and repeat records while they change. An index may lag, so they
+    repeat a wrong list for up to `recovery_timeout`.
+
+    If the file has no `next`, a list that only lacks records may be a first page. Clients then create more records and
+    list again, because a full page cannot grow. The check fails if the list grows, and is unknown otherwise.
     """
 
     anomaly = Anomaly("wrong list", is_main=False)
@@ -214,20 +216,31 @@ class ListMatchesReads:
     needs = (Sent("list"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
-        lists = {call.node: call for call in successful_calls(recording, "list", final=True)}
-        comparisons = [_compare(recording, call) for call in lists.values()]
+        comparisons = _final_comparisons(recording)
         if not any(each.reads for each in comparisons):
             return too_few_final_reads(recording, "No final list could be compared with a final read.")
 
         wrong = [each for each in comparisons if each.mismatches]
         if proven := [each for each in wrong if not _may_be_page(recording, each)]:
-            return _report_list(recording, max(proven, key=lambda each: len(each.mismatches)))
+            return _report_list(max(proven, key=lambda each: len(each.mismatches)))
         if wrong:
             size, lacking = len(wrong[0].call.result), len(wrong[0].mismatches)
             why = f"The list may be only a first page, with {size} of {size + lacking} records."
             return untested(why).with_advice(PAGE_ADVICE)
         compared = max(len(each.reads) for each in comparisons)
         return passed(f"The final list agrees with the reads of {count_text(compared, 'record')}.", records=compared)
+
+
+def may_list_be_late(recording: Recording) -> bool:
+    """Return whether a list disagrees with the reads, and more time could correct all that do."""
+    wrong = [each for each in _final_comparisons(recording) if each.mismatches]
+    return bool(wrong) and all(map(_may_be_late, wrong))
+
+
+def may_list_be_page(recording: Recording) -> bool:
+    """Return whether a list disagrees with the reads, and all that do may be first pages."""
+    wrong = [each for each in _final_comparisons(recording) if each.mismatches]
+    return bool(wrong) and all(_may_be_page(recording, each) for each in wrong)
 
 
 class _Kind(Enum):
@@ -253,6 +266,21 @@ class _Comparison(NamedTuple):
     mismatches: list[_Mismatch]
 
 
+def _final_comparisons(recording: Recording) -> list[_Comparison]:
+    """Compare the last list of each node. If that may be a page, take the one that clients have tried to lengthen."""
+    lists = successful_calls(recording, "list", final=True)
+    last_create_index = max((call.invoked.index for call in calls_of(recording, "create")), default=0)
+    before_last_create = {call.node: call for call in lists if call.last.index < last_create_index}
+    comparisons = []
+    for node, call in {call.node: call for call in lists}.items():
+        comparison = _compare(recording, call)
+        if node in before_last_create and comparison.mismatches and _may_be_page(recording, comparison):
+            earlier = _compare(recording, before_last_create[node])
+            comparison = earlier if earlier.mismatches else comparison
+        comparisons.append(comparison)
+    return comparisons
+
+
 def _compare(recording: Recording, call: Call) -> _Comparison:
     records = records_of(recording)
     listed: defaultdict[RecordHistory | None, list[object]] = defaultdict(list)
@@ -266,7 +294,9 @@ def _compare(recording: Recording, call: Call) -> _Comparison:
     mismatches = []
     for record in records.by_name.values():
         is_unread = record.key is not None and record not in reads
-        if not is_unread and (mismatch := _mismatch(records, record, listed[record], found.get(record), found_values)):
+        if is_unread or record.calls[0].invoked.index > call.invoked.index:
+            continue
+        if mismatch := _mismatch(records, record, listed[record], found.get(record), found_values):
             mismatches.append(mismatch)
     return _Comparison(call, reads, mismatches)
 
@@ -309,59 +339,20 @@ def _unexplained_values(record: RecordHistory, listed: list[object], found_value
     return unread
 
 
+def _may_be_late(comparison: _Comparison) -> bool:
+    """Return whether an index that lags could give this list. It would have no record twice."""
+    return all(each.kind is not _Kind.REPEATED for each in comparison.mismatches)
+
+
 def _may_be_page(recording: Recording, comparison: _Comparison) -> bool:
-    """Return whether a list only lacks records, and these may be on later pages (`visibility/pages.py`)."""
-    call, reads, mismatches = comparison
-    if not (may_have_unread_pages(recording) and call.result) or any(
-        each.kind is not _Kind.LACKING for each in mismatches
-    ):
+    """Return whether a list only lacks records, and may be a full page, because no other list is longer."""
+    if not may_have_unread_pages(recording) or any(each.kind is not _Kind.LACKING for each in comparison.mismatches):
         return False
-    if len(call.result) in USUAL_PAGE_SIZES:
-        return True
-    records = records_of(recording)
-    lacking = {each.record for each in mismatches}
-    shown = {record for value in call.result if (record := records.owner_of(value)) and record in reads}
-
-    def create_of(record: RecordHistory) -> Call:
-        return record.creates[0]
-
-    def last_write_of(record: RecordHistory) -> Call:
-        return record.attempts[reads[record].result[1]][0]
-
-    for write_of in (create_of, last_write_of):
-        shown_writes, lacking_writes = list(map(write_of, shown)), list(map(write_of, lacking))
-        if _are_apart(shown_writes, lacking_writes):
-            return not is_cut_at_fault(recording, shown_writes, lacking_writes)
-    return _are_apart_by(shown, lacking, _id_as_text) or _are_apart_by(shown, lacking, _id_as_number)
+    longest = max(len(call.result) for call in successful_calls(recording, "list", final=True))
+    return 0 < len(comparison.call.result) == longest
 
 
-def _are_apart(first: list[Call], second: list[Call]) -> bool:
-    """Return whether all calls of one list may have taken effect before all of the other."""
-
-    def may_precede(older: list[Call], newer: list[Call]) -> bool:
-        ends = [call.last.index for call in newer if call.outcome == "ok"]
-        return not ends or all(call.invoked.index < min(ends) for call in older)
-
-    return may_precede(first, second) or may_precede(second, first)
-
-
-def _are_apart_by(
-    shown: set[RecordHistory], lacking: set[RecordHistory], order: Callable[[RecordHistory], tuple[int, str]]
-) -> bool:
-    return max(map(order, shown)) < min(map(order, lacking)) or max(map(order, lacking)) < min(map(order, shown))
-
-
-def _id_as_text(record: RecordHistory) -> tuple[int, str]:
-    return 0, next(iter(record.creates_by_id))
-
-
-def _id_as_number(record: RecordHistory) -> tuple[int, str]:
-    """Shorter numbers are smaller."""
-    text = next(iter(record.creates_by_id))
-    return len(text), text
-
-
-def _report_list(recording: Recording, comparison: _Comparison) -> CheckResult:
+def _report_list(comparison: _Comparison) -> CheckResult:
     call, reads, mismatches = comparison
     counts = Counter(each.kind for each in mismatches)
     damages = [Damage(count, "record", kind.value) for kind, count in counts.most_common()]
@@ -381,11 +372,10 @@ def _report_list(recording: Recording, comparison: _Comparison) -> CheckResult:
     why = f"The final list disagrees with the reads in {count_text(len(mismatches), 'record')}: {listing}."
     finding = violated(why, *evidence, operation_evidence(call.last, listing), wrong=len(mismatches))
     finding = finding.with_damage(*damages)
-    if _Kind.REPEATED in counts:
+    if not _may_be_late(comparison):
         return finding
-    # An index may lag behind the records, so it gets the time that a replica would get.
     changed_ns = min(_last_change_ns(each.record) for each in mismatches)
-    return replace(finding, overdue=Overdue(changed_ns, (call.node,), settle_time_ns(recording), call.sent_ns))
+    return replace(finding, overdue=Overdue(changed_ns, (call.node,), until_ns=call.sent_ns))
 
 
 def _last_change_ns(record: RecordHistory) -> int:

@@ -10,15 +10,16 @@ other items seem to be lost. A page differs from a loss in two ways:
     add 1, 2    crash    add 3, 4, 5    read [1 2 3]    may be a page of 3
 
 A page may also end at a fault by chance. So a response with a length that pages often have is never taken for a loss.
+
+That applies to sets. Records need no such guess, because clients try to lengthen their list (`ListMatchesReads`).
 """
 
-from collections.abc import Collection, Sequence
+from collections.abc import Sequence
 from operator import attrgetter
 
 from chaosctl.analysis.facts.phases import Phases
 from chaosctl.analysis.facts.values import hashable_set
 from chaosctl.analysis.facts.visibility.accesses import Read, Visibility, Write, last_final_reads
-from chaosctl.recording.calls import Call
 from chaosctl.recording.recording import Recording
 
 USUAL_PAGE_SIZES = frozenset({10, 20, 25, 30, 50, 100, 200, 250, 500, 1000})
@@ -30,21 +31,6 @@ PAGE_ADVICE = "If it has pages, set `next`."
 def may_have_unread_pages(recording: Recording) -> bool:
     """Return whether the collection comes over HTTP, and the file does not say where a next page would be."""
     return recording.info.workload_options.get("follows_pages") is False
-
-
-def is_cut_at_fault(recording: Recording, shown: Collection[Call], lacking: Collection[Call]) -> bool:
-    """Return whether a fault came between the writes that a response shows and those that it lacks, in either order."""
-    if not shown or not lacking:
-        return False
-    older, newer = sorted((shown, lacking), key=lambda calls: min(call.sent_ns for call in calls))
-    last_older = max(older, key=attrgetter("sent_ns"))
-    first_newer = min(newer, key=attrgetter("sent_ns"))
-    if first_newer.ended_ns < last_older.sent_ns:
-        return False  # The two are mixed, so there is no single cut.
-    since_ns = min(last_older.sent_ns, first_newer.sent_ns)
-    until_ns = max(last_older.ended_ns, first_newer.ended_ns)
-    edges_ns = [time_ns for fault in Phases.of(recording).faults for time_ns in (fault.start_ns, fault.end_ns)]
-    return any(since_ns <= time_ns <= until_ns for time_ns in edges_ns)
 
 
 def with_pages(recording: Recording, visibility: Visibility) -> Visibility:
@@ -72,15 +58,32 @@ def _page_size(recording: Recording, adds: Sequence[Write], reads: Sequence[Read
         return 0
     if size in USUAL_PAGE_SIZES:
         return size
+    is_page = _has_stopped_growing(adds, reads, size) and not _is_cut_at_fault(recording, adds, reads, finals[0])
+    return size if is_page else 0
 
-    # The set must have had this length already when a client added more, or else it is only as long as it has grown.
+
+def _has_stopped_growing(adds: Sequence[Write], reads: Sequence[Read], size: int) -> bool:
+    """Return whether a client added more after a read of this length. If not, the set has only grown so far."""
     first_full = next(read for read in reads if len(read.values) == size)
-    if not any(add.call.outcome == "ok" and add.invocation_index > first_full.call.last.index for add in adds):
-        return 0
+    return any(add.call.outcome == "ok" and add.invocation_index > first_full.call.last.index for add in adds)
+
+
+def _is_cut_at_fault(recording: Recording, adds: Sequence[Write], reads: Sequence[Read], final: Read) -> bool:
+    """Return whether a fault came between the adds that reads show and those that a final one lacks, in any order."""
     returned = set().union(*(hashable_set(read.values) for read in reads))
     shown = [add.call for add in adds if add.value in returned]
-    lacking = [add.call for add in finals[0].missed]
-    return 0 if is_cut_at_fault(recording, shown, lacking) else size
+    lacking = [add.call for add in final.missed]
+    if not shown:
+        return False
+    older, newer = sorted((shown, lacking), key=lambda calls: min(call.sent_ns for call in calls))
+    last_older = max(older, key=attrgetter("sent_ns"))
+    first_newer = min(newer, key=attrgetter("sent_ns"))
+    if first_newer.ended_ns < last_older.sent_ns:
+        return False  # The two are mixed, so there is no single cut.
+    since_ns = min(last_older.sent_ns, first_newer.sent_ns)
+    until_ns = max(last_older.ended_ns, first_newer.ended_ns)
+    edges_ns = [time_ns for fault in Phases.of(recording).faults for time_ns in (fault.start_ns, fault.end_ns)]
+    return any(since_ns <= time_ns <= until_ns for time_ns in edges_ns)
 
 
 def _skips_an_element(adds: Sequence[Write], reads: Sequence[Read], size: int) -> bool:
