@@ -23,7 +23,7 @@ from typing import Any
 import msgspec
 from write_findings import FINDINGS, ROOT, repeat_all, write
 
-from chaosctl.analysis.verdict.blame import action_behind
+from chaosctl.analysis.findings.blame import action_behind
 from chaosctl.experiment.suggestions import unknown_name_text
 from chaosctl.faults.node_faults import Operator
 from chaosctl.recording.files.stored_run import StoredRun, read_run

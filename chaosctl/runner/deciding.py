@@ -12,8 +12,8 @@ in memory will also decide it for the user. We try two ways, and save only the r
 from collections.abc import Sequence
 from pathlib import Path
 
-from chaosctl.analysis.verdict.advice import EXTENSION_FACTOR
-from chaosctl.analysis.verdict.overload import has_contention
+from chaosctl.analysis.findings.advice import EXTENSION_FACTOR
+from chaosctl.analysis.findings.overload import has_contention
 from chaosctl.experiment.model import LOCAL_RATE
 from chaosctl.recording.files.digests import writing
 from chaosctl.recording.files.folder import DECIDING_FILE, write_json

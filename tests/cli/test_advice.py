@@ -99,7 +99,7 @@ def find_advised_options(file):
 
 
 def test_the_search_finds_known_advice():
-    assert ("--slowdown", "run") in find_advised_options("analysis/verdict/busy_machine.py")
+    assert ("--slowdown", "run") in find_advised_options("analysis/findings/busy_machine.py")
 
 
 @pytest.mark.thorough

@@ -9,8 +9,8 @@ from unittest.mock import Mock
 import pytest
 import trio
 
+from chaosctl.analysis.findings.result import Verdict
 from chaosctl.analysis.verdict.decide import exit_code_for
-from chaosctl.analysis.verdict.result import Verdict
 from chaosctl.cli import running
 from chaosctl.runner import slow_motion
 from chaosctl.runner.journaling.lateness import Lateness

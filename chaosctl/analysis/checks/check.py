@@ -1,6 +1,6 @@
 """The `Check` protocol, and the rules that many checks share for deciding how certain a finding is.
 
-A check reads the recording of a run, and returns one of the four results in `verdict.result`:
+A check reads the recording of a run, and returns one of the four results in `findings.result`:
 
     class NoNegativeReads:
         needs = (Succeeded("read"),)
@@ -22,7 +22,7 @@ import msgspec
 
 from chaosctl.analysis.checks.needs import Need
 from chaosctl.analysis.facts.node_lifetimes import nodes_with_disk_loss
-from chaosctl.analysis.verdict.result import Anomaly, CheckResult, untested
+from chaosctl.analysis.findings.result import Anomaly, CheckResult, untested
 from chaosctl.recording.recording import Recording
 from chaosctl.support.errors import BadInput
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
@@ -86,7 +86,7 @@ class Check(Protocol):
     """What the recording must have. Otherwise the result is unknown, and `judge` is not called."""
 
     def judge(self, recording: Recording) -> CheckResult:
-        """Return one of the results in `verdict.result`. If this raises an exception, the result is unknown."""
+        """Return one of the results in `findings.result`. If this raises an exception, the result is unknown."""
 
 
 def timing_of(check: Check) -> Timing:

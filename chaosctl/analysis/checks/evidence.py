@@ -13,7 +13,7 @@ from chaosctl.analysis.checks.linearizability.models import OPERATIONS_WITH_RESU
 from chaosctl.analysis.facts.registers import is_key_value_pair
 from chaosctl.analysis.facts.tombstones import TOMBSTONE
 from chaosctl.analysis.facts.values import hashable, to_json
-from chaosctl.analysis.verdict.result import Evidence
+from chaosctl.analysis.findings.result import Evidence
 from chaosctl.recording.calls import Call
 from chaosctl.recording.event_types import RecordedEvent
 from chaosctl.recording.events import incarnation_of

@@ -22,8 +22,8 @@ from chaosctl.analysis.facts.visibility import visibility_of
 from chaosctl.analysis.facts.visibility.accesses import missed_by_final_reads
 from chaosctl.analysis.facts.visibility.pages import PAGE_ADVICE
 from chaosctl.analysis.facts.visibility.unread import held_by_unread_nodes
-from chaosctl.analysis.verdict.advice import still_settling, too_few_final_reads
-from chaosctl.analysis.verdict.result import CheckResult, passed, untested
+from chaosctl.analysis.findings.advice import still_settling, too_few_final_reads
+from chaosctl.analysis.findings.result import CheckResult, passed, untested
 from chaosctl.recording.calls import Call, calls_of
 from chaosctl.recording.files.verdict_document import Overdue
 from chaosctl.recording.recording import Recording
@@ -64,7 +64,7 @@ def no_final_read() -> CheckResult:
 def overdue_in_final_read(recording: Recording, read: Call, since_ns: int, finding: CheckResult) -> CheckResult:
     """Turn a finding about a final read into `overdue`: the update that it lacks may still be on its way.
 
-    `since_ns` is when the update was made. `verdict.liveness` later fails the check if the update had enough time to
+    `since_ns` is when the update was made. `findings.liveness` later fails the check if the update had enough time to
     reach all replicas before the read. Otherwise it tells the user which period to extend.
     """
     if lagging := why_still_lagging(recording):
@@ -73,7 +73,7 @@ def overdue_in_final_read(recording: Recording, read: Call, since_ns: int, findi
     # An update may be acknowledged after the read began. Then it had no time to spread, and not a negative time.
     waiting_since_ns = min(since_ns, read.invoked.time)
     # If the update had too little time, the user should extend `settle`, the period without new writes before the final
-    # reads. `verdict.liveness` gives that advice only if the update was still missing after the grace period, which
+    # reads. `findings.liveness` gives that advice only if the update was still missing after the grace period, which
     # ends at `end_ns`. So we report a time that is at least 1 ns after `end_ns`.
     last_missing_ns = max(read.invoked.time, info.end_ns + 1)
     nodes = tuple(sorted(info.nodes))

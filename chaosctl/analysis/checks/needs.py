@@ -13,8 +13,8 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Protocol
 
 from chaosctl.analysis.facts.named_leaders import named_leaders
-from chaosctl.analysis.verdict.advice import not_applicable, too_few_operations, unmatched_responses_clause
-from chaosctl.analysis.verdict.result import CheckResult, untested
+from chaosctl.analysis.findings.advice import not_applicable, too_few_operations, unmatched_responses_clause
+from chaosctl.analysis.findings.result import CheckResult, untested
 from chaosctl.recording.events import was_emitted
 from chaosctl.recording.recording import Recording
 from chaosctl.recording.semantics import Semantics, is_meant_by

@@ -19,11 +19,11 @@ from chaosctl.analysis.checks.consistency.objects import split_by_key
 from chaosctl.analysis.checks.evidence import value_text
 from chaosctl.analysis.checks.linearizability.models import Mutex, ReentrantMutex, Register
 from chaosctl.analysis.facts.balances import opening_balances
+from chaosctl.analysis.findings.result import CheckResult, Verdict, untested
 from chaosctl.analysis.importing.data_types import BANK_CHECKS, DATA_TYPES, HISTORY_CHECKS
 from chaosctl.analysis.importing.formats import ImportedHistory, import_history
 from chaosctl.analysis.importing.inference import HistoryOptions, PreparedHistory, prepare_history, values_by_key_text
 from chaosctl.analysis.verdict.checking import judge_check
-from chaosctl.analysis.verdict.result import CheckResult, Verdict, untested
 from chaosctl.experiment.suggestions import unknown_name_text
 from chaosctl.recording.calls import Call, calls_of
 from chaosctl.recording.recording import Recording

@@ -31,12 +31,12 @@ from chaosctl.analysis.facts.visibility import has_independent_keys, visibility_
 from chaosctl.analysis.facts.visibility.accesses import Visibility, Write, object_calls
 from chaosctl.analysis.facts.visibility.registers import conflict_losers
 from chaosctl.analysis.facts.visibility.reported_losses import OlderWinner, displaced_by_older, older_winners
+from chaosctl.analysis.findings.blame import damage_seen_ns, with_blamed_fault
+from chaosctl.analysis.findings.liveness import decide_overdue
+from chaosctl.analysis.findings.losses import faults_between, losses_of
+from chaosctl.analysis.findings.result import CheckResult, Evidence, Rank, Verdict, untested
 from chaosctl.analysis.metrics.consistency import lost_writes
-from chaosctl.analysis.verdict.blame import damage_seen_ns, with_blamed_fault
 from chaosctl.analysis.verdict.checking import judge_check
-from chaosctl.analysis.verdict.liveness import decide_overdue
-from chaosctl.analysis.verdict.losses import faults_between, losses_of
-from chaosctl.analysis.verdict.result import CheckResult, Evidence, Rank, Verdict, untested
 from chaosctl.experiment.guarantees import why_loss_is_allowed
 from chaosctl.faults.node_faults import Crash
 from chaosctl.recording.recording import Recording

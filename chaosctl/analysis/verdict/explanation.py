@@ -3,11 +3,11 @@
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
-from chaosctl.analysis.verdict.advice import short_timeouts_gap
-from chaosctl.analysis.verdict.busy_machine import describe_disturbance
-from chaosctl.analysis.verdict.inconclusive_reason import CoverageGap
-from chaosctl.analysis.verdict.overload import OVERLOADED
-from chaosctl.analysis.verdict.result import CheckResult, Verdict, in_report_order
+from chaosctl.analysis.findings.advice import short_timeouts_gap
+from chaosctl.analysis.findings.busy_machine import describe_disturbance
+from chaosctl.analysis.findings.inconclusive_reason import CoverageGap
+from chaosctl.analysis.findings.overload import OVERLOADED
+from chaosctl.analysis.findings.result import CheckResult, Verdict, in_report_order
 from chaosctl.experiment.model import ExpectTable
 from chaosctl.recording.files.verdict_document import ThresholdResult
 from chaosctl.recording.recording import Recording

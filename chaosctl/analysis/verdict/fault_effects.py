@@ -17,9 +17,9 @@ from chaosctl.analysis.facts.chosen_values import (
 )
 from chaosctl.analysis.facts.node_lifetimes import nodes_down_at
 from chaosctl.analysis.facts.phases import fault_periods
-from chaosctl.analysis.verdict.advice import setting_for_length, setting_for_start
-from chaosctl.analysis.verdict.inconclusive_reason import CoverageGap
-from chaosctl.analysis.verdict.result import Advice
+from chaosctl.analysis.findings.advice import setting_for_length, setting_for_start
+from chaosctl.analysis.findings.inconclusive_reason import CoverageGap
+from chaosctl.analysis.findings.result import Advice
 from chaosctl.experiment.fault_table import POWER_CUT
 from chaosctl.faults.fault import Fault
 from chaosctl.faults.link_faults import LinkFault

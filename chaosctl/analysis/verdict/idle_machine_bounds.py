@@ -17,11 +17,11 @@ from typing import NamedTuple, cast
 
 from chaosctl.analysis.facts.drains import drains_of
 from chaosctl.analysis.facts.phases import ALL, PhaseName
+from chaosctl.analysis.findings.busy_machine import DELAY_COST, delays_of, disturbed_spans
 from chaosctl.analysis.metrics.clients import LatencyPercentile, latency_percentile_ms
 from chaosctl.analysis.metrics.demand import Slice, demand_of
 from chaosctl.analysis.metrics.metric import Metric
 from chaosctl.analysis.metrics.outages import outages_of
-from chaosctl.analysis.verdict.busy_machine import DELAY_COST, delays_of, disturbed_spans
 from chaosctl.recording.calls import workload_calls
 from chaosctl.recording.event_types.runner import MachineBusy, MessagesLate, RateNotKept
 from chaosctl.recording.events import events_of

@@ -21,16 +21,16 @@ from chaosctl.analysis.facts.leadership import leader_sets_between
 from chaosctl.analysis.facts.overloads import overloads_of
 from chaosctl.analysis.facts.transactions import without_lock_conflicts
 from chaosctl.analysis.facts.trials import has_ended_trial
-from chaosctl.analysis.metrics.chance import MIN_STREAKS
-from chaosctl.analysis.verdict.advice import advice_on_failures, capacity_advice, error_text, load_key
-from chaosctl.analysis.verdict.inconclusive_reason import CoverageGap
-from chaosctl.analysis.verdict.overload import (
+from chaosctl.analysis.findings.advice import advice_on_failures, capacity_advice, error_text, load_key
+from chaosctl.analysis.findings.inconclusive_reason import CoverageGap
+from chaosctl.analysis.findings.overload import (
     describe_backlog,
     describe_overloads,
     rate_advice,
     why_fails_without_faults,
 )
-from chaosctl.analysis.verdict.result import Advice
+from chaosctl.analysis.findings.result import Advice
+from chaosctl.analysis.metrics.chance import MIN_STREAKS
 from chaosctl.faults.row import FaultRow
 from chaosctl.recording.calls import Call, calls_named, calls_of
 from chaosctl.recording.events import was_emitted

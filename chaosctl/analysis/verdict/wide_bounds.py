@@ -8,15 +8,15 @@ rate that the system can carry would do, there is no advice: another limit would
 from collections.abc import Sequence
 from typing import NamedTuple
 
+from chaosctl.analysis.findings.advice import EXTENSION_FACTOR
+from chaosctl.analysis.findings.overload import LOAD_SHARE, has_contention, unloaded_latency_s
+from chaosctl.analysis.findings.result import Advice
 from chaosctl.analysis.metrics.demand import Demand, demand_of
 from chaosctl.analysis.metrics.downtime import recoveries_of
 from chaosctl.analysis.metrics.outage_estimate import OutageEstimate, widest_gap
 from chaosctl.analysis.metrics.outages import outages_of, write_gaps_of
 from chaosctl.analysis.metrics.streaks import pause_within
-from chaosctl.analysis.verdict.advice import EXTENSION_FACTOR
 from chaosctl.analysis.verdict.idle_machine_bounds import slice_of
-from chaosctl.analysis.verdict.overload import LOAD_SHARE, has_contention, unloaded_latency_s
-from chaosctl.analysis.verdict.result import Advice
 from chaosctl.experiment.model import LOCAL_RATE, Threshold
 from chaosctl.recording.calls import Call
 from chaosctl.recording.files.measurements import MeasuredValue

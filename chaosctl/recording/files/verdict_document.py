@@ -139,7 +139,7 @@ class Cycle(msgspec.Struct, kw_only=True):
 
 
 class Rank(IntEnum):
-    """What a check is about: the data, a rule of the protocol, or progress. `verdict/gravity.py` builds on it."""
+    """What a check is about: the data, a rule of the protocol, or progress. `findings/gravity.py` builds on it."""
 
     DATA = 0
     PROTOCOL = 1
@@ -264,7 +264,7 @@ class ComparedData(msgspec.Struct, frozen=True):
 
 
 class Overdue(msgspec.Struct, frozen=True):
-    """Something that should have happened and has not yet. `verdict/liveness.py` decides whether it is too late."""
+    """Something that should have happened and has not yet. `findings/liveness.py` decides whether it is too late."""
 
     since_ns: int
     """Since when it has been due."""

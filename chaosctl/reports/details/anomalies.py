@@ -20,23 +20,23 @@ from msgspec.structs import replace
 
 from chaosctl.analysis.checks import DURABILITY, describe_check
 from chaosctl.analysis.checks.consistency.durability import Durability
-from chaosctl.analysis.checks.damage import CAME_BACK
 from chaosctl.analysis.facts.phases import FaultPeriod, Phases
 from chaosctl.analysis.facts.resurrections import resurrections_of
 from chaosctl.analysis.facts.steps import recorded_steps
 from chaosctl.analysis.facts.visibility import visibility_of
 from chaosctl.analysis.facts.visibility.registers import conflict_losers
-from chaosctl.analysis.metrics.consistency import checked_reads, lost_writes
-from chaosctl.analysis.verdict.blame import (
+from chaosctl.analysis.findings.blame import (
     blamed_fault,
     damage_seen_ns,
     first_exit_ns,
     is_between_faults,
     last_fault_before,
 )
+from chaosctl.analysis.findings.damage import CAME_BACK
+from chaosctl.analysis.findings.gravity import by_gravity, gravity_of, tells_resurrection
+from chaosctl.analysis.findings.losses import Miss, faults_between, first_stale_read, main_losses, step_of
+from chaosctl.analysis.metrics.consistency import checked_reads, lost_writes
 from chaosctl.analysis.verdict.checking import skipped_checks
-from chaosctl.analysis.verdict.gravity import by_gravity, gravity_of, tells_resurrection
-from chaosctl.analysis.verdict.losses import Miss, faults_between, first_stale_read, main_losses, step_of
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.files.verdict_document import Anomaly, CheckResult, CountedAnomaly, Damage, Rank, Verdict
 from chaosctl.recording.recording import Recording

@@ -24,8 +24,8 @@ from chaosctl.analysis.facts.effects import final_reading
 from chaosctl.analysis.facts.leadership import successor_terms
 from chaosctl.analysis.facts.phases import FaultPeriod, Phases
 from chaosctl.analysis.facts.trials import has_ended_trial
+from chaosctl.analysis.findings.advice import error_text
 from chaosctl.analysis.metrics.vulnerable_step import CAUGHT_NONE, missed_step
-from chaosctl.analysis.verdict.advice import error_text
 from chaosctl.analysis.verdict.checking import skipped_checks
 from chaosctl.experiment.fault_table import POWER_CUT
 from chaosctl.faults.link_faults import Delay

@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from chaosctl.analysis.facts.effects import final_reading
 from chaosctl.analysis.facts.phases import FaultPeriod, Phases
-from chaosctl.analysis.verdict.blame import (
+from chaosctl.analysis.findings.blame import (
     action_behind,
     blamed_fault,
     damage_seen_ns,

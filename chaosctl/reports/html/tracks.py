@@ -16,7 +16,7 @@ from typing import Literal, NamedTuple
 
 from chaosctl.analysis.facts.leadership import known_until_ns, terms_of
 from chaosctl.analysis.facts.phases import FaultPeriod, Phases
-from chaosctl.analysis.verdict.blame import damage_seen_ns
+from chaosctl.analysis.findings.blame import damage_seen_ns
 from chaosctl.faults.wording import NO_ROLES
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.recording import Recording

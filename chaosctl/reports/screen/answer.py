@@ -14,13 +14,13 @@ from msgspec.structs import replace
 
 from chaosctl.analysis.checks import DURABILITY
 from chaosctl.analysis.checks.consensus.stale_leaders import Fencing
-from chaosctl.analysis.checks.damage import CAME_BACK
 from chaosctl.analysis.facts.phases import FaultPeriod, Phases
 from chaosctl.analysis.facts.visibility import visibility_of
+from chaosctl.analysis.findings.blame import last_fault_before
+from chaosctl.analysis.findings.damage import CAME_BACK
+from chaosctl.analysis.findings.losses import have_met_all_stale_reads, losses_of
 from chaosctl.analysis.metrics import measures_damage
-from chaosctl.analysis.verdict.blame import last_fault_before
 from chaosctl.analysis.verdict.checking import skipped_checks
-from chaosctl.analysis.verdict.losses import have_met_all_stale_reads, losses_of
 from chaosctl.faults.fault import Fault
 from chaosctl.faults.node_faults import Crash
 from chaosctl.recording.files.stored_run import StoredRun

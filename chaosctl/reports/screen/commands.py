@@ -1,6 +1,6 @@
 """The commands with which the screen of a run ends. Advice appears only if following it can change the verdict."""
 
-from chaosctl.analysis.verdict.busy_machine import slowdown_advised
+from chaosctl.analysis.findings.busy_machine import slowdown_advised
 from chaosctl.recording.files.folder import EXPERIMENT_FILE
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.files.verdict_document import Verdict

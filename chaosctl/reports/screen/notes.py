@@ -13,10 +13,10 @@ from collections.abc import Iterable, Iterator
 from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.facts.member_changes import committed_changes
 from chaosctl.analysis.facts.phases import Phases
+from chaosctl.analysis.findings.gravity import Gravity, gravity_of
 from chaosctl.analysis.metrics.demand import demand_of
 from chaosctl.analysis.metrics.outage_estimate import notable_outages
 from chaosctl.analysis.metrics.outages import outages_of, parts_within
-from chaosctl.analysis.verdict.gravity import Gravity, gravity_of
 from chaosctl.experiment.suggestions import join_names
 from chaosctl.recording.event_types.runner import FaultLengthened, RateChosen, ScenarioLearned
 from chaosctl.recording.events import events_of

@@ -17,8 +17,8 @@ from chaosctl.analysis.facts.drains import drains_of
 from chaosctl.analysis.facts.handovers import failed_handovers
 from chaosctl.analysis.facts.phases import Phases
 from chaosctl.analysis.facts.steps import recorded_steps
+from chaosctl.analysis.findings.overload import OVERLOADED, describe_overloads
 from chaosctl.analysis.metrics.demand import demand_of
-from chaosctl.analysis.verdict.overload import OVERLOADED, describe_overloads
 from chaosctl.faults.node_faults import Crash
 from chaosctl.faults.wording import name_nodes
 from chaosctl.recording.calls import Call

@@ -23,10 +23,10 @@ from chaosctl.analysis.facts.separate_nodes import are_nodes_separate
 from chaosctl.analysis.facts.steps import fatal_last_power_cut
 from chaosctl.analysis.facts.visibility import visibility_of
 from chaosctl.analysis.facts.visibility.reported_losses import older_winners
+from chaosctl.analysis.findings.blame import last_fault_before
+from chaosctl.analysis.findings.losses import Miss, losses_of
 from chaosctl.analysis.metrics.consistency import lost_writes
 from chaosctl.analysis.verdict.accepted_losses import apply_accepted_losses
-from chaosctl.analysis.verdict.blame import last_fault_before
-from chaosctl.analysis.verdict.losses import Miss, losses_of
 from chaosctl.node.file_points import Reversion, describe_point
 from chaosctl.node.pattern import LossEvent
 from chaosctl.recording.event_types.runner import FileReverted, PointReached, WriteTorn

@@ -12,12 +12,12 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from chaosctl.analysis.facts.phases import FaultPeriod
+from chaosctl.analysis.findings.blame import last_fault_before
+from chaosctl.analysis.findings.losses import faults_between
 from chaosctl.analysis.metrics.degradation import degraded_periods
 from chaosctl.analysis.metrics.demand import Slice, demand_of
 from chaosctl.analysis.metrics.outage_estimate import OutageEstimate, notable_outages
 from chaosctl.analysis.metrics.outages import outages_of
-from chaosctl.analysis.verdict.blame import last_fault_before
-from chaosctl.analysis.verdict.losses import faults_between
 from chaosctl.recording.recording import Recording, cached_per_recording
 from chaosctl.support.units import END_OF_TIME
 

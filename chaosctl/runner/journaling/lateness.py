@@ -8,7 +8,7 @@ A busy machine can disturb a run in three ways, and each has its event:
     RateNotKept    chaosctl itself sent too many operations late
 
 The first two also say which *slowdown* would have helped: the factor by which to stretch all timers of the run.
-`verdict/busy_machine.py` reads these events.
+`findings/busy_machine.py` reads these events.
 """
 
 from typing import NamedTuple

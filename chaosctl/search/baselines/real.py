@@ -15,11 +15,11 @@ from msgspec.structs import replace
 from chaosctl.analysis.facts.drains import drains_of
 from chaosctl.analysis.facts.node_lifetimes import downtimes_of
 from chaosctl.analysis.facts.phases import ALL
+from chaosctl.analysis.findings.busy_machine import delays_of, describe_disturbance, disturbed_spans
 from chaosctl.analysis.metrics.demand import Sample, Slice, demand_of
 from chaosctl.analysis.metrics.downtime import downtime_of
 from chaosctl.analysis.metrics.latencies import Latencies
 from chaosctl.analysis.metrics.outages import outages_of
-from chaosctl.analysis.verdict.busy_machine import delays_of, describe_disturbance, disturbed_spans
 from chaosctl.analysis.verdict.idle_machine_bounds import dropped_if_idle
 from chaosctl.recording.migration.baselines import BASELINE_FORMAT
 from chaosctl.recording.recording import Recording

@@ -9,8 +9,8 @@ from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
+from chaosctl.analysis.findings.gravity import by_gravity
 from chaosctl.analysis.metrics.demand import demand_of
-from chaosctl.analysis.verdict.gravity import by_gravity
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.toml.dump import as_written, dump
 from chaosctl.experiment.values import toml_text

@@ -23,7 +23,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from itertools import combinations, islice, permutations, product
 
-from chaosctl.analysis.verdict.gravity import Gravity
+from chaosctl.analysis.findings.gravity import Gravity
 from chaosctl.experiment.fault_table import fault_names
 from chaosctl.experiment.model import DEFAULT_NODES, Experiment
 from chaosctl.faults.node_faults import Crash

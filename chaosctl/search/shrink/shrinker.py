@@ -10,7 +10,7 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from chaosctl.analysis.facts.phases import Phases
-from chaosctl.analysis.verdict.gravity import Gravity, by_gravity, gravity_of
+from chaosctl.analysis.findings.gravity import Gravity, by_gravity, gravity_of
 from chaosctl.experiment.load import load
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.toml.dump import dump

@@ -6,9 +6,9 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any, NotRequired, TypedDict
 
+from chaosctl.analysis.findings.result import SEVERITY_ORDER
 from chaosctl.analysis.metrics import load, position_in_reports
 from chaosctl.analysis.metrics.vulnerable_step import describe_misses
-from chaosctl.analysis.verdict.result import SEVERITY_ORDER
 from chaosctl.analysis.verdict.thresholds import threshold_of, without_result
 from chaosctl.experiment.model import Threshold
 from chaosctl.recording.files.folder import EXPERIMENT_FILE, REPRODUCTION_FILE, SCHEMA_VERSION

@@ -8,8 +8,8 @@ from typing import Any, NamedTuple, Self
 
 from chaosctl.analysis.checks import load_check
 from chaosctl.analysis.checks.check import Timing, timing_of
+from chaosctl.analysis.findings.result import Verdict
 from chaosctl.analysis.verdict.checking import checks_of_prefix, run_check
-from chaosctl.analysis.verdict.result import Verdict
 from chaosctl.recording.event_types.runner import Died, Exited, Killed, Ready, RunnerEvent, Started
 from chaosctl.recording.events import EventName, names_read
 from chaosctl.recording.recording import Recording

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable
 
 import trio
 
-from chaosctl.analysis.verdict.overload import LOAD_SHARE
+from chaosctl.analysis.findings.overload import LOAD_SHARE
 from chaosctl.support.units import round_rate
 
 MAX_RATE = 10.0

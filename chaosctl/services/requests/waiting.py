@@ -7,8 +7,8 @@ import math
 from collections.abc import Awaitable, Callable
 from typing import NamedTuple
 
-from chaosctl.analysis.verdict.busy_machine import lost_to_delays_ns
-from chaosctl.analysis.verdict.liveness import MIN_DELAY_SHARE
+from chaosctl.analysis.findings.busy_machine import lost_to_delays_ns
+from chaosctl.analysis.findings.liveness import MIN_DELAY_SHARE
 from chaosctl.runner.journaling.clock import RunClock
 from chaosctl.support.units import NS_PER_MS
 

@@ -1,8 +1,8 @@
 """Judges recordings that are built by hand."""
 
 from chaosctl.analysis import checks
+from chaosctl.analysis.findings.result import Verdict
 from chaosctl.analysis.verdict.decide import judge
-from chaosctl.analysis.verdict.result import Verdict
 from chaosctl.experiment.model import ExpectTable
 from chaosctl.recording.files.measurements import RunMetrics
 from tests.analysis.checks.recording_builder import RecordingBuilder

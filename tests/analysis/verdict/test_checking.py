@@ -4,8 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from chaosctl.analysis.checks.check import Timing
-from chaosctl.analysis.verdict import checking
-from chaosctl.analysis.verdict.result import (
+from chaosctl.analysis.findings.result import (
     Anomaly,
     Damage,
     Evidence,
@@ -17,6 +16,7 @@ from chaosctl.analysis.verdict.result import (
     untested,
     violated,
 )
+from chaosctl.analysis.verdict import checking
 from chaosctl.experiment.model import ExpectTable
 from tests.analysis.checks.recording_builder import MS, RecordingBuilder, make_run_info
 from tests.analysis.verdict.judging import SAFETY

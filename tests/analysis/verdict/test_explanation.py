@@ -2,11 +2,11 @@
 
 import pytest
 
+from chaosctl.analysis.findings.inconclusive_reason import BUSY_MACHINE, CoverageGap
+from chaosctl.analysis.findings.liveness import as_suspected
+from chaosctl.analysis.findings.overload import OVERLOADED
+from chaosctl.analysis.findings.result import Advice, Verdict, passed, untested, violated
 from chaosctl.analysis.verdict.explanation import VerdictGrounds, VerdictReason, explain
-from chaosctl.analysis.verdict.inconclusive_reason import BUSY_MACHINE, CoverageGap
-from chaosctl.analysis.verdict.liveness import as_suspected
-from chaosctl.analysis.verdict.overload import OVERLOADED
-from chaosctl.analysis.verdict.result import Advice, Verdict, passed, untested, violated
 from chaosctl.experiment.model import ExpectTable
 from chaosctl.recording.files.verdict_document import ThresholdResult
 from tests.analysis.checks.recording_builder import RecordingBuilder

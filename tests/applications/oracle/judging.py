@@ -4,7 +4,7 @@ from dataclasses import replace
 from itertools import groupby
 from pathlib import Path
 
-from chaosctl.analysis.verdict.result import Verdict
+from chaosctl.analysis.findings.result import Verdict
 from chaosctl.applications.oracle.judge import judge_trials
 from chaosctl.applications.oracle.verdict.exploration import judge_exploration
 from chaosctl.applications.records.exploration import PlannedTrial, Search, SearchRun

@@ -2,7 +2,7 @@
 
 import pytest
 
-from chaosctl.analysis.verdict.result import Verdict
+from chaosctl.analysis.findings.result import Verdict
 from chaosctl.applications.oracle.run_check import Changes
 from chaosctl.applications.oracle.verdict.causes import suspect_of
 from chaosctl.applications.records.trials import Answer

@@ -8,7 +8,7 @@ from functools import cache
 
 import pytest
 
-from chaosctl.analysis.verdict.gravity import by_gravity, gravity_of
+from chaosctl.analysis.findings.gravity import by_gravity, gravity_of
 from chaosctl.experiment.load import load
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.runner.catalogue import catalogue

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from chaosctl.analysis.facts.damaged_files import failed_final_reads, nodes_that_stayed_down
-from chaosctl.analysis.verdict.advice import error_text
+from chaosctl.analysis.findings.advice import error_text
 from chaosctl.cli.running import run_one
 from chaosctl.recording.event_types.runner import FileDamaged
 from chaosctl.recording.events import events_of

@@ -6,7 +6,7 @@ which nodes claim leadership, name a leader and step down.
 
 A correct system may be in the middle of an election at any single instant. So "at the end" means at some moment in a
 short window before the end (`final_window_ns`). If the checks find no such moment, they report *overdue* and not a
-violation, because more time could still bring a leader. `verdict.liveness` then decides whether there was enough time.
+violation, because more time could still bring a leader. `findings.liveness` then decides whether there was enough time.
 """
 
 from collections.abc import Iterator
@@ -26,8 +26,8 @@ from chaosctl.analysis.facts.leadership import (
     view_changes,
 )
 from chaosctl.analysis.facts.node_lifetimes import nodes_down_at
-from chaosctl.analysis.verdict.advice import not_applicable
-from chaosctl.analysis.verdict.result import CheckResult, Evidence, Rank, overdue, passed
+from chaosctl.analysis.findings.advice import not_applicable
+from chaosctl.analysis.findings.result import CheckResult, Evidence, Rank, overdue, passed
 from chaosctl.node.messages import RUNNER
 from chaosctl.recording.event_types.consensus import (
     LeaderAnswer,

@@ -14,13 +14,13 @@ import msgspec
 
 from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.checks.consistency.replicas import read_summary
-from chaosctl.analysis.checks.damage import at_least_one
 from chaosctl.analysis.checks.evidence import event_evidence, operation_evidence, value_text
 from chaosctl.analysis.checks.needs import Reportable, Sent
 from chaosctl.analysis.facts.registers import KeyValue, stored_name
 from chaosctl.analysis.facts.values import hashable
 from chaosctl.analysis.facts.visibility.accesses import accesses_of
-from chaosctl.analysis.verdict.result import CheckResult, passed, violated
+from chaosctl.analysis.findings.damage import at_least_one
+from chaosctl.analysis.findings.result import CheckResult, passed, violated
 from chaosctl.recording.event_types.storage import Discarded, Stored
 from chaosctl.recording.events import events_of, incarnation_of
 from chaosctl.recording.recording import Recording

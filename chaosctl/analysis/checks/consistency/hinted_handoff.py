@@ -16,11 +16,11 @@ from collections.abc import Iterator
 import msgspec
 
 from chaosctl.analysis.checks.check import Timing
-from chaosctl.analysis.checks.damage import MISSED_WRITES, at_least_one
 from chaosctl.analysis.checks.evidence import timed_evidence
 from chaosctl.analysis.checks.needs import CompleteRun, MessageLog
 from chaosctl.analysis.facts.transactions import settled_by_ns
-from chaosctl.analysis.verdict.result import CheckResult, overdue, passed
+from chaosctl.analysis.findings.damage import MISSED_WRITES, at_least_one
+from chaosctl.analysis.findings.result import CheckResult, overdue, passed
 from chaosctl.recording.event_types.storage import HintDelivered
 from chaosctl.recording.events import events_of
 from chaosctl.recording.recording import Recording

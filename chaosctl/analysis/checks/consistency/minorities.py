@@ -18,8 +18,8 @@ from chaosctl.analysis.checks.evidence import client_name, operation_evidence
 from chaosctl.analysis.checks.needs import Sent
 from chaosctl.analysis.facts.phases import fault_periods
 from chaosctl.analysis.facts.quorums import quorum_at
-from chaosctl.analysis.verdict.advice import load_key, not_applicable
-from chaosctl.analysis.verdict.result import CheckResult, passed, untested, violated
+from chaosctl.analysis.findings.advice import load_key, not_applicable
+from chaosctl.analysis.findings.result import CheckResult, passed, untested, violated
 from chaosctl.recording.calls import Call, calls_of
 from chaosctl.recording.recording import Recording
 from chaosctl.support.units import NS_PER_S

@@ -5,15 +5,15 @@ from collections.abc import Sequence
 from msgspec.structs import replace
 
 from chaosctl.analysis.checks.check import Timing
-from chaosctl.analysis.checks.damage import CAME_BACK, MISSED_WRITES, MISSING_WRITES
 from chaosctl.analysis.checks.evidence import caller_name, key_name, operation_evidence, value_text
 from chaosctl.analysis.checks.final_reads import why_still_lagging
 from chaosctl.analysis.checks.needs import CompleteRun, Succeeded
 from chaosctl.analysis.facts.resurrections import Resurrection, may_read_stale, resurrections_of
 from chaosctl.analysis.facts.visibility.accesses import Read
 from chaosctl.analysis.facts.visibility.lag import settle_time_ns
-from chaosctl.analysis.verdict.advice import too_few_operations
-from chaosctl.analysis.verdict.result import Anomaly, CheckResult, Damage, Rank, passed, violated
+from chaosctl.analysis.findings.advice import too_few_operations
+from chaosctl.analysis.findings.damage import CAME_BACK, MISSED_WRITES, MISSING_WRITES
+from chaosctl.analysis.findings.result import Anomaly, CheckResult, Damage, Rank, passed, violated
 from chaosctl.recording.calls import Call
 from chaosctl.recording.files.verdict_document import Overdue
 from chaosctl.recording.recording import Recording, RunInfo

@@ -29,8 +29,8 @@ from chaosctl.analysis.checks.linearizability.models import KeyValue, Model, Reg
 from chaosctl.analysis.checks.needs import CompleteRun, Sent
 from chaosctl.analysis.facts.values import hashable
 from chaosctl.analysis.facts.visibility.accesses import object_calls
-from chaosctl.analysis.verdict.advice import not_applicable, too_few_operations
-from chaosctl.analysis.verdict.result import Anomaly, CheckResult, Damage, passed, violated
+from chaosctl.analysis.findings.advice import not_applicable, too_few_operations
+from chaosctl.analysis.findings.result import Anomaly, CheckResult, Damage, passed, violated
 from chaosctl.recording.calls import Call
 from chaosctl.recording.recording import Recording
 

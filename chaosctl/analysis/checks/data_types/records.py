@@ -21,8 +21,8 @@ from chaosctl.analysis.facts.visibility.pages import (
     PAGE_ADVICE,
     may_have_unread_pages,
 )
-from chaosctl.analysis.verdict.advice import too_few_final_reads, too_few_operations
-from chaosctl.analysis.verdict.result import Anomaly, CheckResult, Damage, Evidence, Rank, passed, untested, violated
+from chaosctl.analysis.findings.advice import too_few_final_reads, too_few_operations
+from chaosctl.analysis.findings.result import Anomaly, CheckResult, Damage, Evidence, Rank, passed, untested, violated
 from chaosctl.recording.calls import Call, calls_of, successful_calls
 from chaosctl.recording.files.verdict_document import Overdue
 from chaosctl.recording.recording import Recording

@@ -23,7 +23,6 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from chaosctl.analysis.checks.damage import MISSED_WRITES
 from chaosctl.analysis.checks.evidence import call_text, key_name, responder_name, timed_evidence, value_text
 from chaosctl.analysis.checks.linearizability.models import Model
 from chaosctl.analysis.checks.linearizability.plan import NO_VALUE, ObjectOperation
@@ -35,7 +34,8 @@ from chaosctl.analysis.checks.linearizability.shrink import (
     shrink,
     valid_answers,
 )
-from chaosctl.analysis.verdict.result import CheckResult, ComparedValue, Damage, Evidence, violated
+from chaosctl.analysis.findings.damage import MISSED_WRITES
+from chaosctl.analysis.findings.result import CheckResult, ComparedValue, Damage, Evidence, violated
 from chaosctl.recording.calls import Call
 from chaosctl.recording.files.verdict_document import Counterexample, LinearizationStep
 from chaosctl.recording.records import BEFORE_FIRST_ROW

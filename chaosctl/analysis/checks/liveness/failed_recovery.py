@@ -24,7 +24,7 @@ from chaosctl.analysis.facts.damaged_files import damaged_nodes
 from chaosctl.analysis.facts.overloads import overloads_of
 from chaosctl.analysis.facts.phases import Phases
 from chaosctl.analysis.facts.records import records_of
-from chaosctl.analysis.verdict.advice import (
+from chaosctl.analysis.findings.advice import (
     MAX_ERROR_CHARS,
     SLOW_SYSTEM_HEADROOM,
     load_key,
@@ -32,8 +32,8 @@ from chaosctl.analysis.verdict.advice import (
     short_timeouts_gap,
     timeout_advice,
 )
-from chaosctl.analysis.verdict.liveness import as_suspected, why_no_spare_capacity
-from chaosctl.analysis.verdict.result import Advice, CheckResult, Evidence, overdue, untested
+from chaosctl.analysis.findings.liveness import as_suspected, why_no_spare_capacity
+from chaosctl.analysis.findings.result import Advice, CheckResult, Evidence, overdue, untested
 from chaosctl.recording.calls import calls_named, calls_of
 from chaosctl.recording.event_types.runner import NotRecovered, ProgramsRestarted, UnavailableOperation
 from chaosctl.recording.events import events_of

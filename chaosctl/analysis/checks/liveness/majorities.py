@@ -22,9 +22,9 @@ from chaosctl.analysis.checks.liveness.majority_leaderless import judge_election
 from chaosctl.analysis.checks.liveness.majority_unavailable import judge_store, single_points_of_failure
 from chaosctl.analysis.checks.needs import CompleteRun, RealPrograms
 from chaosctl.analysis.facts.phases import Phases
-from chaosctl.analysis.verdict.advice import not_applicable
-from chaosctl.analysis.verdict.liveness import as_suspected
-from chaosctl.analysis.verdict.result import CheckResult, Rank, most_severe, passed
+from chaosctl.analysis.findings.advice import not_applicable
+from chaosctl.analysis.findings.liveness import as_suspected
+from chaosctl.analysis.findings.result import CheckResult, Rank, most_severe, passed
 from chaosctl.recording.event_types.runner import PastNetwork
 from chaosctl.recording.events import events_of
 from chaosctl.recording.recording import Recording

@@ -13,8 +13,8 @@ from chaosctl.analysis.checks.liveness.ignored_requests import (
     report_ignored_requests,
 )
 from chaosctl.analysis.checks.needs import Reportable, Sent
-from chaosctl.analysis.verdict.advice import too_few_operations
-from chaosctl.analysis.verdict.result import Anomaly, CheckResult, Evidence, passed, violated
+from chaosctl.analysis.findings.advice import too_few_operations
+from chaosctl.analysis.findings.result import Anomaly, CheckResult, Evidence, passed, violated
 from chaosctl.recording.event_types.runner import MalformedAnswer, MalformedLine, NeverAsked, Problem
 from chaosctl.recording.event_types.storage import AnsweredEarly
 from chaosctl.recording.events import events_of

@@ -15,7 +15,7 @@ from chaosctl.analysis.facts.balances import (
 )
 from chaosctl.analysis.facts.node_lifetimes import nodes_with_disk_loss
 from chaosctl.analysis.facts.transactions import branches_of, transactions_of, transfer_id_of
-from chaosctl.analysis.verdict.result import CheckResult, ComparedValue, Damage
+from chaosctl.analysis.findings.result import CheckResult, ComparedValue, Damage
 from chaosctl.recording.calls import calls_of
 from chaosctl.recording.event_types.transactions import AcceptedTransfer, Committed, Effects, StepRefused
 from chaosctl.recording.events import events_of

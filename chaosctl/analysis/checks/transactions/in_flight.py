@@ -10,7 +10,7 @@ import math
 from msgspec.structs import replace
 
 from chaosctl.analysis.checks.evidence import count_text
-from chaosctl.analysis.verdict.result import CheckResult, untested
+from chaosctl.analysis.findings.result import CheckResult, untested
 from chaosctl.recording.recording import Recording
 from chaosctl.support.units import NS_PER_S
 

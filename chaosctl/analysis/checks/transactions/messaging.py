@@ -16,7 +16,6 @@ from operator import attrgetter
 from msgspec.structs import replace
 
 from chaosctl.analysis.checks.check import REDELIVER_ADVICE, Timing, untested_if_disk_lost
-from chaosctl.analysis.checks.damage import MISSING_WRITES
 from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, event_evidence
 from chaosctl.analysis.checks.needs import CompleteRun, Reported
 from chaosctl.analysis.checks.transactions.damage import (
@@ -31,8 +30,9 @@ from chaosctl.analysis.facts.deliveries import (
     lost_messages,
 )
 from chaosctl.analysis.facts.transactions import settled_by_ns
-from chaosctl.analysis.verdict.liveness import time_advice
-from chaosctl.analysis.verdict.result import (
+from chaosctl.analysis.findings.damage import MISSING_WRITES
+from chaosctl.analysis.findings.liveness import time_advice
+from chaosctl.analysis.findings.result import (
     Advice,
     Anomaly,
     CheckResult,

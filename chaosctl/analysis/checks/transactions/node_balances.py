@@ -26,7 +26,6 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from chaosctl.analysis.checks.check import Timing
-from chaosctl.analysis.checks.damage import at_least_one
 from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, client_name, count_text, event_evidence, operation_evidence
 from chaosctl.analysis.checks.needs import OfDataType, Reported, Succeeded
 from chaosctl.analysis.checks.transactions.transfers import changes_text
@@ -40,8 +39,9 @@ from chaosctl.analysis.facts.balances import (
     unreported_commits,
     uses_database_server,
 )
-from chaosctl.analysis.verdict.advice import not_applicable, too_few_operations
-from chaosctl.analysis.verdict.result import (
+from chaosctl.analysis.findings.advice import not_applicable, too_few_operations
+from chaosctl.analysis.findings.damage import at_least_one
+from chaosctl.analysis.findings.result import (
     Anomaly,
     CheckResult,
     ComparedValue,

@@ -41,8 +41,8 @@ from chaosctl.analysis.facts.balances import (
     with_text_keys,
 )
 from chaosctl.analysis.facts.transactions import DistributedTransaction, settled_by_ns, transactions_of
-from chaosctl.analysis.verdict.advice import not_applicable, too_few_operations
-from chaosctl.analysis.verdict.result import (
+from chaosctl.analysis.findings.advice import not_applicable, too_few_operations
+from chaosctl.analysis.findings.result import (
     Anomaly,
     CheckResult,
     ComparedValue,

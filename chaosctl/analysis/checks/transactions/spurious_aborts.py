@@ -13,7 +13,6 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from chaosctl.analysis.checks.check import Timing
-from chaosctl.analysis.checks.damage import at_least_one
 from chaosctl.analysis.checks.evidence import client_name, count_text, operation_evidence
 from chaosctl.analysis.checks.needs import Reportable, Sent
 from chaosctl.analysis.checks.transactions.transfers import legs_text
@@ -27,7 +26,8 @@ from chaosctl.analysis.facts.balances import (
 )
 from chaosctl.analysis.facts.node_lifetimes import nodes_with_disk_loss
 from chaosctl.analysis.facts.transactions import Branch, branches_of
-from chaosctl.analysis.verdict.result import CheckResult, passed, violated
+from chaosctl.analysis.findings.damage import at_least_one
+from chaosctl.analysis.findings.result import CheckResult, passed, violated
 from chaosctl.recording.calls import Call
 from chaosctl.recording.event_types.transactions import (
     Aborted,

@@ -23,8 +23,8 @@ from chaosctl.analysis.checks.transactions.damage import (
 )
 from chaosctl.analysis.facts.node_lifetimes import nodes_with_disk_loss
 from chaosctl.analysis.facts.transactions import transfer_id_of
-from chaosctl.analysis.verdict.advice import not_applicable, too_few_operations
-from chaosctl.analysis.verdict.result import CheckResult, passed, untested, violated
+from chaosctl.analysis.findings.advice import not_applicable, too_few_operations
+from chaosctl.analysis.findings.result import CheckResult, passed, untested, violated
 from chaosctl.recording.event_types import RecordedEvent
 from chaosctl.recording.events import group_by_node, node_events
 from chaosctl.recording.recording import Recording

@@ -8,10 +8,10 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from chaosctl.analysis.checks.liveness.failed_recovery import find_outage
+from chaosctl.analysis.findings.inconclusive_reason import BUSY_MACHINE
+from chaosctl.analysis.findings.liveness import decide_overdue
+from chaosctl.analysis.findings.result import CheckResult
 from chaosctl.analysis.verdict.inconclusive import coverage_gaps
-from chaosctl.analysis.verdict.inconclusive_reason import BUSY_MACHINE
-from chaosctl.analysis.verdict.liveness import decide_overdue
-from chaosctl.analysis.verdict.result import CheckResult
 from chaosctl.applications.oracle.judge import Judgement, judge_trials
 from chaosctl.applications.records.exploration import Search, SearchRun
 from chaosctl.applications.records.warm_up import WarmUp

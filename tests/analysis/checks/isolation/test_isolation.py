@@ -15,8 +15,8 @@ from typing import NamedTuple
 import pytest
 
 from chaosctl.analysis.checks.isolation.levels import LEVELS, MEANINGS, SUFFIXES
+from chaosctl.analysis.findings.result import CheckResult
 from chaosctl.analysis.verdict.checking import judge_check
-from chaosctl.analysis.verdict.result import CheckResult
 from chaosctl.recording.recording import Recording
 from chaosctl.recording.records import Operation
 from tests.analysis.checks.planted import PLANTED_ANOMALIES

@@ -2,7 +2,7 @@
 
 import pytest
 
-from chaosctl.analysis.verdict.blame import blamed_fault
+from chaosctl.analysis.findings.blame import blamed_fault
 from tests.analysis.checks.recording_builder import MS, RecordingBuilder
 
 PEERS = ("n1", "n2", "n3")

@@ -5,7 +5,7 @@ The load lasts 8 s, and the grace period 2 s. Times are in ms.
 
 import pytest
 
-from chaosctl.analysis.verdict import advice
+from chaosctl.analysis.findings import advice
 from chaosctl.recording.calls import calls_of
 from tests.analysis.checks.recording_builder import MS, RecordingBuilder
 from tests.analysis.metrics.run_builder import RunBuilder

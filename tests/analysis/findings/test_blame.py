@@ -2,9 +2,9 @@
 
 import pytest
 
-from chaosctl.analysis.verdict.blame import blamed_fault, first_exit_ns, with_blamed_fault
+from chaosctl.analysis.findings.blame import blamed_fault, first_exit_ns, with_blamed_fault
+from chaosctl.analysis.findings.result import CheckResult, Evidence, Rank, Verdict, overdue, untested, violated
 from chaosctl.analysis.verdict.checking import judge_check
-from chaosctl.analysis.verdict.result import CheckResult, Evidence, Rank, Verdict, overdue, untested, violated
 from tests.analysis.checks.recording_builder import MS
 from tests.analysis.metrics.run_builder import END_MS, RunBuilder
 

@@ -20,16 +20,16 @@ from collections import Counter
 from statistics import correlation, linear_regression, mean
 from typing import NamedTuple
 
-from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.facts.overloads import overloads_of
 from chaosctl.analysis.facts.transactions import without_lock_conflicts
-from chaosctl.analysis.verdict.advice import capacity_advice, error_text, load_key, timeout_advice
-from chaosctl.analysis.verdict.result import Advice
+from chaosctl.analysis.findings.advice import capacity_advice, error_text, load_key, timeout_advice
+from chaosctl.analysis.findings.result import Advice
 from chaosctl.recording.calls import Call, calls_of, workload_calls
 from chaosctl.recording.event_types.runner import IterationFailed, ScenarioLearned, StepEnded
 from chaosctl.recording.events import events_of
 from chaosctl.recording.recording import Recording
 from chaosctl.recording.records import NOT_SENT
+from chaosctl.support.text import plural
 from chaosctl.support.units import END_OF_TIME, NS_PER_MS, NS_PER_S, round_rate
 
 MIN_CALLS = 10
@@ -126,7 +126,7 @@ def describe_overloads(recording: Recording) -> str:
         return ""
     worst = overloads[0]
     until = "until the load ended" if worst.is_lasting else f"to {worst.end_ns / NS_PER_S:.1f} s"
-    queue = f"up to {count_text(worst.queue, 'message')} in its queue"
+    queue = f"up to {worst.queue} {plural(worst.queue, 'message')} in its queue"
     dropped = f", {worst.dropped} dropped" if worst.dropped else ""
     text = (
         f"{worst.node} was overloaded from {worst.start_ns / NS_PER_S:.1f} s {until}: "

@@ -5,8 +5,8 @@ The grace period lasts from 8 s to 10 s, and a recovery may take 2 s. Times are 
 
 import pytest
 
-from chaosctl.analysis.verdict.liveness import decide_overdue, time_needed_s, with_time_advice
-from chaosctl.analysis.verdict.result import overdue, violated
+from chaosctl.analysis.findings.liveness import decide_overdue, time_needed_s, with_time_advice
+from chaosctl.analysis.findings.result import overdue, violated
 from tests.analysis.checks.recording_builder import MS, RecordingBuilder
 from tests.analysis.verdict.runner_events import NS, cpu_used, machine_busy, rate_not_kept
 

@@ -6,7 +6,7 @@
     untested    unknown    The run had nothing that the check could compare.
 
 `violated` is about safety and `overdue` about liveness: B. Alpern and F. Schneider, "Defining Liveness" (1985). One
-check can report either. `verdict.liveness` later makes an overdue result unknown if the system had too little time.
+check can report either. `findings.liveness` later makes an overdue result unknown if the system had too little time.
 
 The types are defined in `recording.files.verdict_document`, because verdict.json stores them as they are.
 """
@@ -14,7 +14,7 @@ The types are defined in `recording.files.verdict_document`, because verdict.jso
 import math
 from collections.abc import Iterable, Mapping, Sequence
 
-from chaosctl.analysis.verdict.gravity import by_gravity
+from chaosctl.analysis.findings.gravity import by_gravity
 from chaosctl.recording.files.verdict_document import (
     Advice,
     Anomaly,
@@ -67,7 +67,7 @@ def overdue(
     until_ns: int | None = None,
     **counts: int,
 ) -> CheckResult:
-    """Report a possible liveness violation. `verdict.liveness` decides whether the system had enough time.
+    """Report a possible liveness violation. `findings.liveness` decides whether the system had enough time.
 
     The awaited outcome has been due since `since_ns`, and cannot happen while a node in `waits_for` is down. `needs_ns`
     is how long it may take, by default as long as the system may take to recover from a fault. `until_ns` is when the

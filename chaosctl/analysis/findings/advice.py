@@ -6,7 +6,7 @@ sentence (`why`) and its counts, and gets an unknown result that ends with the a
     Clients sent no read. Set duration = "20s".
 
 Advice follows from what the run shows. A longer run does not help a script, and a longer timeout does not help an
-operation that a node refuses. tests/analysis/verdict/test_advice.py follows each kind of advice, and expects a result.
+operation that a node refuses. tests/analysis/findings/test_advice.py follows each kind of advice, and expects a result.
 
 The second half of the module has single sentences and clauses, from which other modules build their own reasons.
 """
@@ -20,9 +20,9 @@ from msgspec.structs import asdict
 from chaosctl.analysis.facts.leadership import leader_at, terms_of
 from chaosctl.analysis.facts.overloads import overloads_of
 from chaosctl.analysis.facts.phases import fault_periods
+from chaosctl.analysis.findings.inconclusive_reason import CoverageGap
+from chaosctl.analysis.findings.result import Advice, CheckResult, Verdict, untested
 from chaosctl.analysis.metrics.demand import demand_of
-from chaosctl.analysis.verdict.inconclusive_reason import CoverageGap
-from chaosctl.analysis.verdict.result import Advice, CheckResult, Verdict, untested
 from chaosctl.experiment.model import CLIENT_TIMEOUT_S
 from chaosctl.experiment.values import duration_text
 from chaosctl.faults.row import FaultRow

@@ -2,7 +2,7 @@
 
 import pytest
 
-from chaosctl.analysis.verdict.busy_machine import describe_disturbance, slowdown_advised, time_lost_ns
+from chaosctl.analysis.findings.busy_machine import describe_disturbance, slowdown_advised, time_lost_ns
 from tests.analysis.checks.recording_builder import MS, RecordingBuilder
 from tests.analysis.verdict.runner_events import NS, machine_busy, messages_late, rate_not_kept
 

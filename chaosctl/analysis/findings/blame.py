@@ -18,8 +18,8 @@ from chaosctl.analysis.facts.effects import EffectsVanished, final_reading, fina
 from chaosctl.analysis.facts.phases import FaultPeriod, Phases
 from chaosctl.analysis.facts.request_flow import first_request
 from chaosctl.analysis.facts.steps import last_restart_before
-from chaosctl.analysis.verdict.losses import faults_between, first_stale_read, losses_of, main_losses
-from chaosctl.analysis.verdict.result import CheckResult, Rank, Verdict
+from chaosctl.analysis.findings.losses import faults_between, first_stale_read, losses_of, main_losses
+from chaosctl.analysis.findings.result import CheckResult, Rank, Verdict
 from chaosctl.faults.node_faults import Operator
 from chaosctl.faults.row import FaultRow
 from chaosctl.faults.wording import name_nodes

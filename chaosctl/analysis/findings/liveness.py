@@ -33,11 +33,11 @@ from chaosctl.analysis.facts.damaged_files import damaged_nodes
 from chaosctl.analysis.facts.node_lifetimes import downtimes_of, nodes_down_at
 from chaosctl.analysis.facts.overloads import saturated_spans
 from chaosctl.analysis.facts.phases import fault_periods
-from chaosctl.analysis.verdict.advice import capacity_advice, load_key, short_timeouts_gap
-from chaosctl.analysis.verdict.busy_machine import describe_busy_machine, time_lost_ns
-from chaosctl.analysis.verdict.inconclusive_reason import CoverageGap
-from chaosctl.analysis.verdict.overload import OVERLOADED, describe_backlog, rate_advice
-from chaosctl.analysis.verdict.result import Advice, CheckResult, Verdict
+from chaosctl.analysis.findings.advice import capacity_advice, load_key, short_timeouts_gap
+from chaosctl.analysis.findings.busy_machine import describe_busy_machine, time_lost_ns
+from chaosctl.analysis.findings.inconclusive_reason import CoverageGap
+from chaosctl.analysis.findings.overload import OVERLOADED, describe_backlog, rate_advice
+from chaosctl.analysis.findings.result import Advice, CheckResult, Verdict
 from chaosctl.recording.event_types.runner import RateNotKept, ServerExited, ServerKilled, ServerStarted
 from chaosctl.recording.events import events_of
 from chaosctl.recording.files.verdict_document import Overdue

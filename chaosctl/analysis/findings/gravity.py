@@ -7,7 +7,7 @@ gravest kind, and shrinking must keep that kind, so that a lost write does not s
 from collections.abc import Mapping, Sequence
 from enum import IntEnum, auto
 
-from chaosctl.analysis.checks.damage import CAME_BACK
+from chaosctl.analysis.findings.damage import CAME_BACK
 from chaosctl.recording.files.verdict_document import CheckResult, Damage, Rank, Verdict
 from chaosctl.support.units import END_OF_TIME
 

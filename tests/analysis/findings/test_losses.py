@@ -6,7 +6,7 @@ a final read. A capital letter is a fault of 0.5 s, and `|` ends a step. Before 
 
 import pytest
 
-from chaosctl.analysis.verdict.losses import faults_between, first_stale_read, losses_of, main_losses
+from chaosctl.analysis.findings.losses import faults_between, first_stale_read, losses_of, main_losses
 from tests.analysis.checks.recording_builder import MS, RecordingBuilder
 from tests.analysis.verdict.runner_events import NS, step_ended
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from chaosctl.analysis.verdict import overload
+from chaosctl.analysis.findings import overload
 from tests.analysis.checks.recording_builder import MS, RecordingBuilder
 from tests.analysis.verdict.judging import assert_says
 from tests.analysis.verdict.runner_events import GROWING_QUEUE, NS, cpu_used, step_ended

@@ -1,0 +1,12 @@
+"""What a check reports, and the rules that checks and the verdict share for it.
+
+- `result`: the four results that a check can report.
+- `damage`: words for the impact of a finding on the data.
+- `gravity`: which of the violations is the gravest.
+- `advice`: what the user can change to turn an unknown result into a verdict.
+- `inconclusive_reason`: the type for each reason why a run may have tested nothing.
+- `liveness`: whether the system had enough time for something that has not happened yet.
+- `overload` and `busy_machine`: whether too much load or a busy machine can explain a finding.
+- `losses`: when writes were lost and reads were stale, and which faults may have done that.
+- `blame`: after which fault the damage appeared in a service.
+"""
