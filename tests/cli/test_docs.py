@@ -120,6 +120,35 @@ def test_each_question_has_an_answer_with_values_from_one_command():
     assert len(questions) == len(commands) >= 20
 
 
+@pytest.mark.thorough
+def test_a_question_that_a_table_of_the_guide_answers_has_its_command():
+    """Other seeds or settings would give the reader two answers."""
+
+    def compared(command):
+        options = _options_of_compare(write_tables.arguments(command)[1:])
+        varied_keys = tuple(vary.partition("=")[0] for vary in options["vary"] or [])
+        return {(experiment, varied_keys) for experiment in options["experiments"]}
+
+    tables = {table.command: compared(table.command) for table in TABLES if table.page in GUIDE}
+    for answer in ANSWERS:
+        variants = compared(answer.command)
+        commands = [command for command, columns in tables.items() if variants <= columns]
+        assert commands == [] or answer.command in commands
+
+
+@pytest.mark.thorough
+def test_an_answer_has_the_values_of_the_table_with_its_command():
+    tables = {table.command: table for table in TABLES if table.page in GUIDE}
+    shared = [answer for answer in ANSWERS if answer.command in tables]
+    assert shared != []
+    for answer in shared:
+        table = tables[answer.command]
+        lines = dict(zip((place for _, place in table.rows), table.written[3:], strict=True))
+        for value in write_tables.VALUE.finditer(" ".join(answer.written)):
+            cells = lines[value["place"]].strip("| ").split(" | ")
+            assert value[0] == f"**{cells[int(value['column'])]}**{value['comment']}", HOW_TO_UPDATE
+
+
 def test_questions_have_the_same_answer_and_command_in_both_languages():
     chinese = {"**Yes": "是", "**No": "否", "**Only": "仅当"}
     english = [(chinese[re.match(r"\*\*\w+", answer.written[0])[0]], answer.command) for answer in ANSWERS]
@@ -162,7 +191,7 @@ def test_tables_have_the_values_of_their_commands(table):
     assert list(table.written) == table.today(), HOW_TO_UPDATE
 
 
-@pytest.mark.rows(ci=2)
+@pytest.mark.rows(ci=slice(1, 2))  # Its neighbours share the command of a table, which makes many runs.
 @pytest.mark.thorough
 @pytest.mark.parametrize("answer", ANSWERS, ids=lambda answer: answer.command)
 def test_answers_have_the_values_of_their_commands(answer):
