@@ -37,8 +37,8 @@ class When(TableModel):
     dest: str | None = Field(None, alias="to")
     """Counts only the messages to this receiver. Default: every receiver."""
     node: str | None = None
-    """Counts only the events or failpoints of this node or role. Default: every node. But if the `target` of a fault of
-    nodes has the role of the failpoint, only its own passes count."""
+    """Counts only the events or failpoints of this node or role. Default: every node. If a fault of nodes has a
+    `target` that can reach the failpoint, the default is that target."""
     nth: int = Field(1, ge=1)
     """Which occurrence fires the trigger. Counting begins at the fault's `at`, and continues when a node restarts."""
     with_id: bool = False

@@ -104,9 +104,9 @@ class Partition(Fault):
     """Which follower loses its `link` from `leader` to `follower` in a run with `wait_for_recovery`, counted in the
     order of the nodes. If an earlier step has cut that link, the next follower is chosen. Default: any."""
     until: Literal["failover", "one-leader"] | None = None
-    """`failover` isolates the leader until a new one is elected and the stale one has stepped down, and then as long
-    again, but at least for `duration`. With `one-leader`, any partition outlasts its `duration` while there are two
-    leaders. Both need `wait_for_recovery`, and wait at most for `recovery_timeout`."""
+    """`failover` isolates the leader until it has stepped down and a new one is elected. The partition then lasts as
+    long again. `one-leader` extends any partition while there are two leaders. Both last at least for `duration`, and
+    wait at most for `recovery_timeout`. They need `wait_for_recovery`."""
 
     @property
     def cuts_links(self) -> bool:

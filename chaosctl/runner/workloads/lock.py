@@ -50,8 +50,8 @@ class LockOptions(WorkloadOptions, frozen=True):
 class LockWorkload(Workload):
     """Clients `acquire` a lock and `release` it with their next operation. Each acquire has a new owner.
 
-    The response may contain a fencing token. With a `lease`, a client abandons the lock that it holds when a node
-    crashes, pauses or runs an action, and one more after the load. The others request that lock until they get it.
+    The response may contain a fencing token. With a `lease`, a client abandons its lock when a node crashes, pauses
+    or runs an action. One more lock is abandoned after the load. The others request it until they get it.
     """
 
     Options = LockOptions
