@@ -140,7 +140,7 @@ class EventReporter:
         """Count a dropped message, and report the reason once it has become frequent."""
         self._drops_by_reason[reason] += 1
         if self._drops_by_reason[reason] == MIN_DROPS_TO_REPORT:
-            self.report_problem(f"{MIN_DROPS_TO_REPORT} times: {reason}")
+            self.report_problem(f"it dropped {MIN_DROPS_TO_REPORT} messages, because {reason}")
 
     def _report_sync(self, write_count: int, duration_ns: int, late_ns: int) -> None:
         self.report({"type": "synced", "writes": write_count, "duration_ns": duration_ns, "late_ns": late_ns})

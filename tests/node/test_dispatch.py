@@ -110,11 +110,16 @@ async def test_reply_that_no_rpc_waits_for_goes_to_the_handler_of_its_type(node)
     assert len(node.probe.promises) == 1
 
 
-async def test_unhandled_replies_are_dropped_and_reported_once(node):
+async def test_late_replies_are_no_problem(node):
     for _ in range(MIN_DROPS_TO_REPORT):
         node.deliver("n3", type="unheard_of", in_reply_to=17, msg_id=3)
-    assert [body["type"] for body in node.sent("problem") + node.sent("error")] == ["problem"]
-    assert "a reply that no request waits for" in node.sent("problem")[0]["what"]
+    assert node.sent("problem") + node.sent("error") == []
+
+
+async def test_messages_that_no_role_handles_are_reported_once(node):
+    for _ in range(2 * MIN_DROPS_TO_REPORT):
+        node.deliver("n3", type="unheard_of")
+    assert len(node.sent("problem")) == 1
 
 
 async def test_unknown_keys_of_envelope_and_body_are_ignored(node):

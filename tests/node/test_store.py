@@ -165,7 +165,7 @@ async def test_failed_sync_ends_the_node_and_never_returns(node, nursery, fault)
     nursery.start_soon(sync)
     await trio.sleep(5 * SYNC_S)
     assert "sync failed" in node.host.exit_reason
-    assert "sync failed" in node.sent("problem")[0]["what"]
+    assert not node.sent("problem"), "the exit is the ordinary effect of the fault"
     assert not continued
 
 
