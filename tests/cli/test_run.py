@@ -95,7 +95,7 @@ def test_invalid_file_exits_2_before_anything_starts(program):
 def test_failed_start_exits_3_with_the_nodes_stderr(program):
     result = program.run("run", program.write(echo_experiment("die-at-init")))
     assert (result.returncode, result.stdout) == (3, "")
-    assert "did not start: n1, n2 exited before responding to init (exit status 7)\n" in result.stderr
+    assert "did not start: n1, n2 exited before responding to init (exit status 7)" in result.stderr
     assert "on fire" in result.stderr
     assert "Traceback" not in result.stderr
     assert program.run("report").returncode == 0

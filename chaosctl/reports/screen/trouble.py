@@ -23,7 +23,7 @@ from chaosctl.faults.node_faults import Crash
 from chaosctl.faults.wording import name_nodes
 from chaosctl.recording.calls import Call
 from chaosctl.recording.event_types.consensus import CommandRejected
-from chaosctl.recording.event_types.runner import Killed, LimitReached, Problem, StepRepeated
+from chaosctl.recording.event_types.runner import Killed, LimitReached, PastNetwork, Problem, StepRepeated
 from chaosctl.recording.events import events_of
 from chaosctl.recording.files.folder import read_log_tail, safe_join
 from chaosctl.recording.files.node_logs import LOG_DELAY_NS, has_timed_logs, read_node_logs
@@ -46,8 +46,6 @@ ERROR_WORD = re.compile(r"error|exception|panic|fatal|abort|killed", re.IGNORECA
 
 MAX_QUOTE_CHARS = 90
 """With the words before it, a quote fits two lines."""
-
-PROBLEM_PHRASES = {"died": "exited unexpectedly", "start-timeout": "was not ready in time"}
 
 
 def troubles_of(run: StoredRun, verdict: VerdictDocument) -> Iterator[str]:
@@ -77,17 +75,15 @@ def troubles_of(run: StoredRun, verdict: VerdictDocument) -> Iterator[str]:
 
 def node_problems(run: StoredRun) -> Iterator[str]:
     """Yield the first problem of each kind at each node, such as an exit or a malformed line."""
-    kinds = set(Problem.subtypes().values()) - {LimitReached}  # The verdict tells of a reached limit.
+    kinds = set(Problem.subtypes().values()) - {LimitReached, PastNetwork}  # The verdict tells of those.
     by_kind: dict[tuple[str, str], Problem] = {}
     for problem in events_of(run.recording, *kinds):
         by_kind.setdefault((problem.node, problem.name), problem)
-    for (node, name), problem in by_kind.items():
-        phrase = PROBLEM_PHRASES.get(name, f"had the problem {name}")
+    for problem in by_kind.values():
         count = _problem_count(run, problem)
         when = f"at {time_text(problem.time)}" if problem.time > 0 else "at startup"
-        if count > 1:
-            when = f"{count} times, first {when}"
-        yield join_nonempty(": ", f"{node} {phrase} {when}", problem.why, problem.line)
+        when = f"{count} times, first {when}" if count > 1 else when.capitalize()
+        yield f"{when}, {problem.node} {join_nonempty(': ', problem.phrase, problem.why, problem.line)}"
 
 
 def _problem_count(run: StoredRun, problem: Problem) -> int:

@@ -201,6 +201,9 @@ class Processes:
     def unread_line_count(self, node: str) -> int:
         return self._unread_line_counts.get(node, 0)
 
+    def has_unfinished_line(self, node: str) -> bool:
+        return node in self._running and bool(self._running[node].output.unfinished_line())
+
     def stderr_excerpt(self, node: str) -> StderrExcerpt:
         log = self._stderr_logs.get(node)
         return StderrExcerpt() if log is None else read_excerpt(log.path, log.offset)
@@ -239,7 +242,7 @@ class Processes:
         log_offset = log.stat().st_size if log.exists() else 0
         self._stderr_logs[launch.node] = _StderrLog(log, log_offset)
 
-        lines = LineSplitter()
+        lines = process.output
         try:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._write_input, process, pipes.stdin)
@@ -314,6 +317,7 @@ class _Process:
     input_since_ns: int | None = None
     """When we began to write to its stdin."""
     inbox: LineQueue = field(default_factory=lambda: LineQueue(MAX_INBOX_LINES))
+    output: LineSplitter = field(default_factory=LineSplitter)
     pid: int | None = None
     """None before the process exists and after it has exited."""
     is_killed: bool = False

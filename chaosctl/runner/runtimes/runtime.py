@@ -101,6 +101,9 @@ class Runtime(Protocol):
     def unread_line_count(self, node: str) -> int:
         """Return how many delivered lines were unread when the node last exited."""
 
+    def has_unfinished_line(self, node: str) -> bool:
+        """Return whether a running node has written output that no newline has ended yet."""
+
     def stderr_excerpt(self, node: str) -> StderrExcerpt:
         """Return an excerpt of what the node's last incarnation wrote to stderr."""
 

@@ -157,6 +157,9 @@ class Simulation:
     def unread_line_count(self, node: str) -> int:
         return len(self._hosts[node].inbox)
 
+    def has_unfinished_line(self, node: str) -> bool:  # noqa: ARG002 - a simulated node sends whole messages.
+        return False
+
     def stderr_excerpt(self, node: str) -> StderrExcerpt:
         start = self._hosts[node].stderr_start
         return excerpt_of("".join(self._machine(node).stderr[start:]))

@@ -1,10 +1,12 @@
-"""Reads a node's stderr, and picks the lines that most likely explain why it exited.
+"""Reads a node's stderr, and picks the line that most likely explains why it exited.
 
-Some languages print the cause first (Go, Java), and others last (Python), so both edges of the log matter.
-chaosctl's own lines need no guessing: they carry the prefixes of `chaosctl.support.errors`.
+A runtime prints a frame around the error, such as a stack, a box or its version, so the last line is rarely the cause.
+The choice only selects a quote, and decides no verdict. chaosctl's own lines need no guessing: they carry the prefixes
+of `chaosctl.support.errors`.
 """
 
 import re
+from itertools import pairwise
 from pathlib import Path
 from typing import NamedTuple
 
@@ -19,40 +21,59 @@ from chaosctl.support.errors import (
     USER_ERROR_PREFIX,
 )
 
-EDGE_BYTES = 4096
-"""How much is read from the start and from the end of a log."""
+TAIL_BYTES = 256 * 1024
+"""How much is read from the end of a log. Go prints the stacks of all goroutines after the error."""
 
 MAX_LINE_CHARS = 200
 """Longer lines are truncated."""
 
-ERROR_LINE = re.compile(r"(error|exception|panic|panicked|fatal)\b", re.IGNORECASE)
+MAX_LAST_MESSAGES = 20
+"""A program may log its shutdown after the error. If it has logged more than this, it has survived the error."""
+
+GROUP_MARGIN = re.compile(r"^ +(?:\| |\+ Exception Group )", re.MULTILINE)
+"""The left edge of the box that Python draws around each member of an exception group."""
+
+FRAME = re.compile(
+    r"""
+      \s | (?!\^+$)\W*$ | \(                            # Stack frames, rules, brackets and remarks.
+    | Node\.js\ v\d                                     # Node.js ends with its version.
+    | stack\ backtrace: | note:\ .*RUST_BACKTRACE       # Rust.
+    | goroutine\ \d | created\ by\ | \[signal\ | exit\ status\ \d | [\w./*()\[\]-]+\([^'\x22]*\)$      # Go.
+    """,
+    re.VERBOSE,
+)
+
+ERROR_WORD = re.compile(r"(error|exception|panic|panicked|fatal|command not found)\b", re.IGNORECASE)
+
+ANNOUNCEMENT = re.compile(r"Traceback \(most recent call last\):$|thread .* panicked at .*:$|\^+$")
+"""In Python, Rust and Node.js, the next message after such a line is the error, whatever its words."""
+
+PREAMBLE = re.compile(r'^(?:Exception in thread ".*?" |Caused by: )')
+"""What Java prints before an exception."""
 
 
 class StderrExcerpt(NamedTuple):
-    """Three lines of a log, which may be the same. All are empty if the log is."""
+    """Two lines of a log, which may be the same. Both are empty if the log is."""
 
-    first: str = ""
     cause: str = ""
-    """The last line that looks like an error, or else simply the node's last line."""
+    """The last error, or else simply the node's last message."""
     last: str = ""
 
 
 def excerpt_of(text: str) -> StderrExcerpt:
     """Return the excerpt of a log, ignoring blank lines."""
-    lines = [line for line in text.splitlines() if line.strip()]
+    lines = [line for line in GROUP_MARGIN.sub("", text).splitlines() if line.strip()]
     if not lines:
         return StderrExcerpt()
-    return StderrExcerpt(first=_shorten(lines[0]), cause=_shorten(_likely_cause(lines)), last=_shorten(lines[-1]))
+    return StderrExcerpt(cause=_shorten(_likely_cause(lines)), last=_shorten(lines[-1]))
 
 
 def read_excerpt(path: Path, offset: int) -> StderrExcerpt:
     """Return the excerpt of a file from a byte offset on. It is empty if the file cannot be read."""
     try:
         with path.open("rb") as log:
-            log.seek(offset)
-            head = log.read(EDGE_BYTES)
-            log.seek(max(log.tell(), path.stat().st_size - EDGE_BYTES))
-            return excerpt_of((head + log.read()).decode("utf-8", "replace"))
+            log.seek(max(offset, path.stat().st_size - TAIL_BYTES))
+            return excerpt_of(log.read(TAIL_BYTES).decode("utf-8", "replace"))
     except OSError:
         return StderrExcerpt()
 
@@ -81,15 +102,10 @@ class NodeStderr(msgspec.Struct, frozen=True):
         return self._last_line_after(FATAL_PREFIX)
 
     def explain(self, failure: str) -> str:
-        """Return a text such as "ended (exit status 1)", followed by the bug or by the first and last line."""
+        """Return a text such as "exited with status 1", followed by the bug or by the likely cause."""
         if self.bug:
             return f"{failure} by a bug in chaosctl: {self.bug}"
-        if not self.excerpt.first:
-            return failure
-        text = f"{failure}; its stderr begins with {self.excerpt.first!r}"
-        if self.excerpt.last != self.excerpt.first:
-            text += f" and ends with {self.excerpt.last!r}"
-        return text
+        return f'{failure}, after logging "{self.excerpt.cause}"' if self.excerpt.cause else failure
 
     def _last_line_after(self, prefix: str) -> str | None:
         if not self.has_prefix or not self.excerpt.last.startswith(prefix):
@@ -102,7 +118,7 @@ def _shorten(line: str) -> str:
 
 
 def _likely_cause(lines: list[str]) -> str:
-    """Return the last line if chaosctl wrote it, or else the last line that looks like an error.
+    """Return the last line if chaosctl wrote it, or else the last error, or else the last message.
 
     When a real service exits, the adapter that started it adds a line that only says so. We skip such lines, because
     the cause is in the service's own output before them.
@@ -110,8 +126,9 @@ def _likely_cause(lines: list[str]) -> str:
     node_lines = [line for line in lines if not line.startswith(SERVICE_EXIT_PREFIX)] or lines
     if node_lines[-1].startswith((NODE_EXIT_PREFIX, ADAPTER_EXIT_PREFIX, FATAL_PREFIX)):
         return node_lines[-1]
-    for line in reversed(node_lines):
-        is_stack_frame = line[0].isspace()
-        if ERROR_LINE.search(line) and not is_stack_frame:
-            return line
-    return node_lines[-1]
+    messages = [line for line in node_lines if not FRAME.match(line[:MAX_LINE_CHARS])][-MAX_LAST_MESSAGES:]
+    cause = (messages or node_lines)[-1]
+    for previous, message in pairwise(["", *messages]):
+        if ERROR_WORD.search(message) or ANNOUNCEMENT.match(previous):
+            cause = message
+    return PREAMBLE.sub("", cause)

@@ -72,9 +72,10 @@ class ServicePrograms:
         status = process.wait()
         if self._is_terminating:
             return
-        cause = f"by signal {-status}" if status < 0 else f"with status {status}"
+        if status < 0:
+            status = 128 - status  # As a shell reports a signal.
         advice = "; it must stay in the foreground, or have `once = true`" if status == 0 else ""
-        exit_adapter(f"the service exited {cause}{advice}", 1 if status < 0 else status, prefix=SERVICE_EXIT_PREFIX)
+        exit_adapter(f"the service exited with status {status}{advice}", status, prefix=SERVICE_EXIT_PREFIX)
 
 
 def abort_run(reason: str) -> NoReturn:

@@ -193,7 +193,7 @@ def test_a_run_continues_if_one_node_exits_at_init(run_nodes):
     assert answering_nodes(run) == {"n1"}
     assert run.verdict == "fail"
     assert "n2 could not start: it exited" in run.why
-    assert "(exit status 7); its stderr begins with 'the disk is \\x1b[5mon fire'" in problem_report(run)
+    assert "the disk is \x1b[5mon fire" in problem_report(run)
 
 
 @pytest.mark.thorough
@@ -229,7 +229,7 @@ def test_the_start_error_quotes_a_log_line_on_stdout(run_nodes, monkeypatch):
     monkeypatch.setattr(members, "INIT_TIMEOUT_NS", SHORT_INIT_TIMEOUT_NS)
     with pytest.raises(RunError) as raised:
         run_nodes("greets")
-    assert "wrote 'Hello, I am \\x1b[5mready' to stdout, which is not a message" in str(raised.value)
+    assert "(write log lines to stderr): 'Hello, I am \\x1b[5mready'" in str(raised.value)
 
 
 CRASH = """

@@ -1,0 +1,51 @@
+"""The cause of an exit is the program's own error, in whatever frame its runtime prints it."""
+
+import subprocess
+import sys
+
+import pytest
+
+from chaosctl.runner.runtimes.stderr_log import excerpt_of, read_excerpt
+
+EARLIER_LINES = "listening on 8080\nerror: no peer yet, retrying\n"
+GO_STACK = "goroutine 1 [running]:\npanic({0x4a, 0xc0})\n\t/go/panic.go:7 +0x1\nmain.(*T).Error(...)\n\tmain.go:5\n"
+NODE_END = "\nNode.js v20.20.2\n"
+
+LOGS = {
+    "Error: no file": f"a.js:8\n  throw e;\n  ^\n\nError: no file\n    at a.js:8:1 {{\n  code: 'X'\n}}\n{NODE_END}",
+    "boom": f'a.js:1\nthrow "boom"\n^\nboom\n(Use `node --trace-uncaught ...` to show the exception)\n{NODE_END}',
+    "Error: Cannot find module 'x'": f"Error: Cannot find module 'x'\nRequire stack:\n- /a.js\n    at y\n{NODE_END}",
+    "panic: no leader": f"panic: no leader\n[signal SIGSEGV: code=0x1]\n\n{GO_STACK}exit status 2\n",
+    "fatal error: concurrent map writes": "fatal error: concurrent map writes\n\n" + 500 * GO_STACK,
+    "no number": "thread 'main' (7) panicked at a.rs:1:50:\nno number\nnote: run with `RUST_BACKTRACE=1` to see more\n",
+    "no term": "thread 'main' panicked at a.rs:1:5:\nno term\nstack backtrace:\n   0: core::panicking::panic_fmt\n",
+    "java.io.EOFException: x": 'Exception in thread "main" java.io.EOFException: x\n\tat A.b(A:3)\n',
+    "java.io.IOException: full": "Error: x\n\tat A.b(A:3)\nCaused by: java.io.IOException: full\n\t... 3 more\n",
+    "run.sh: line 3: srv: command not found": "run.sh: line 3: srv: command not found\n",
+    "FATAL:  lock file exists": "FATAL:  lock file exists\nLOG:  database system is shut down\n",
+}
+
+PYTHON_PROGRAMS = {
+    "ValueError: no peer": "raise ExceptionGroup('a', [ExceptionGroup('b', [ValueError('no peer')])])",
+    "KeyError: 'n2'": "try: 1 / 0\nexcept Exception as error: raise KeyError('n2') from error",
+    "Stop: no quorum": "class Stop(Exception): pass\nraise Stop('no quorum\\nTry again.')",
+}
+
+
+@pytest.mark.parametrize("cause", LOGS)
+def test_the_cause_is_the_error_and_not_its_frame(cause, tmp_path):
+    log = tmp_path / "stderr.log"
+    log.write_text(EARLIER_LINES + LOGS[cause])
+    assert read_excerpt(log, 0).cause == cause
+
+
+@pytest.mark.thorough
+@pytest.mark.processes
+@pytest.mark.parametrize("cause", PYTHON_PROGRAMS)
+def test_the_cause_of_a_python_program_is_its_exception(cause):
+    ended = subprocess.run([sys.executable, "-c", PYTHON_PROGRAMS[cause]], capture_output=True, text=True, check=False)
+    assert excerpt_of(EARLIER_LINES + ended.stderr).cause == cause
+
+
+def test_an_error_that_the_program_has_long_survived_is_not_the_cause():
+    assert excerpt_of(EARLIER_LINES + 100 * "served a request\n" + "giving up\n").cause == "giving up"
