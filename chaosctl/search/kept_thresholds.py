@@ -44,7 +44,7 @@ def forbids_damage(threshold: Threshold) -> bool:
     if threshold.phase != "all" or any(selectors):
         return False
     metric = load(threshold.metric)
-    if not (getattr(metric, "measures_damage", False) or threshold.metric == DUAL_LEADER_TIME):
+    if not (metric.measures_damage or threshold.metric == DUAL_LEADER_TIME):
         return False
     _lowest, highest = threshold.allowed
     return highest <= 0 if metric.unit in CONTINUOUS_UNITS else highest < 1

@@ -11,7 +11,7 @@ import time
 from pathlib import Path
 
 from chaosctl.analysis.checks import CLASSES, load_check
-from chaosctl.analysis.checks.check import Timing, timing_of
+from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.checks.isolation.levels import LEVELS
 from chaosctl.patterns import PATTERNS
 from chaosctl.runner.plan import make_plan
@@ -93,7 +93,7 @@ def _table(bugs: list[PlantedBug], found: set[PlantedBug], seconds: float) -> st
 def _can_decide(name: str, pattern: str) -> bool:
     info = plan_of(f'name = "x"\nsystem.pattern = "{pattern}"').describe_run(0, 0, is_simulated=True)
     is_check = name in CLASSES or name in LEVELS
-    return is_check and timing_of(load_check(name, info=info)) not in (Timing.TRUE_TIMES, Timing.END_OF_RUN)
+    return is_check and load_check(name, info=info).timing not in (Timing.TRUE_TIMES, Timing.END_OF_RUN)
 
 
 if __name__ == "__main__":

@@ -8,7 +8,6 @@ import msgspec
 import pytest
 
 from chaosctl.analysis.checks import CLASSES, load_check
-from chaosctl.analysis.checks.check import anomaly_of
 from chaosctl.analysis.metrics import measure_all
 from chaosctl.cli.running import run_one
 from chaosctl.recording.files import folder
@@ -70,7 +69,7 @@ def _with_declared_anomalies(verdict):
     verdict = msgspec.to_builtins(verdict)
     for name, check in verdict.get("checks", {}).items():
         if name in CLASSES:
-            check.setdefault("anomaly", anomaly_of(load_check(name)))
+            check.setdefault("anomaly", load_check(name).anomaly)
     return verdict
 
 

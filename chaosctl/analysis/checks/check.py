@@ -1,8 +1,8 @@
-"""The `Check` protocol, and the rules that many checks share for deciding how certain a finding is.
+"""The class `Check`, and the rules that many checks share for deciding how certain a finding is.
 
 A check reads the recording of a run, and returns one of the four results in `findings.result`:
 
-    class NoNegativeReads:
+    class NoNegativeReads(Check):
         needs = (Succeeded("read"),)
 
         def judge(self, recording):
@@ -15,14 +15,14 @@ A *finding* is any result other than a pass. It is `violated` if nothing can rep
 and `untested` if the recording cannot decide.
 """
 
+from abc import ABC, abstractmethod
 from enum import Enum, auto
-from typing import ClassVar, Protocol
 
 import msgspec
 
 from chaosctl.analysis.checks.needs import Need
 from chaosctl.analysis.facts.node_lifetimes import nodes_with_disk_loss
-from chaosctl.analysis.findings.result import Anomaly, CheckResult, untested
+from chaosctl.analysis.findings.result import Anomaly, CheckResult, Rank, untested
 from chaosctl.recording.recording import Recording
 from chaosctl.support.errors import BadInput
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
@@ -67,47 +67,26 @@ class Timing(Enum):
     """
 
 
-class Check(Protocol):
-    """A property of a run. `chaosctl list` prints the docstring of each check.
+class Check(ABC):
+    """A property of a run. `chaosctl list` prints the docstring of each check."""
 
-    Besides `needs` and `judge`, a check may have these attributes:
-
-    - `anomaly` is the anomaly that a pass rules out (see `Anomaly`). A failure states its impact with `with_damage`.
-    - `rank` decides how early reports show a failure of the check (see `Rank`).
-    - `timing` says what the check must know about time (see `Timing`).
-    - `compares_final_reads = True` says that a part of the check needs final reads. The model checker makes no final
-      reads, so it then reports that it could decide the check only in part.
-    - `awaits_work = True` says that the check can tell without final reads whether work is still in flight. The runner
-      then delays those reads while the result is `still_in_flight`.
-    - `holds_despite_loss = True` says that a lost write cannot violate it, so an accepted loss never excuses it.
-    """
-
-    needs: ClassVar[tuple[Need, ...]]
+    needs: tuple[Need, ...]
     """What the recording must have. Otherwise the result is unknown, and `judge` is not called."""
+    anomaly: Anomaly | None = None
+    """The anomaly that a pass rules out. A failure states its impact with `with_damage`."""
+    rank: Rank = Rank.PROTOCOL
+    """How early reports show a failure of the check."""
+    timing: Timing = Timing.GLOBAL_ORDER
+    compares_final_reads: bool = False
+    """A part of the check needs final reads. The model checker makes none, so it decides the check only in part."""
+    awaits_work: bool = False
+    """The check can tell whether work is still in flight. The final reads wait while it says `still_in_flight`."""
+    holds_despite_loss: bool = False
+    """A lost write cannot violate the check, so an accepted loss never excuses it."""
 
+    @abstractmethod
     def judge(self, recording: Recording) -> CheckResult:
         """Return one of the results in `findings.result`. If this raises an exception, the result is unknown."""
-
-
-def timing_of(check: Check) -> Timing:
-    """Return the `timing` of a check, or GLOBAL_ORDER if it declares none. Raises BadInput for any other type."""
-    timing = getattr(check, "timing", Timing.GLOBAL_ORDER)
-    if not isinstance(timing, Timing):
-        raise BadInput(f"{type(check).__name__}: `timing` must be one of {', '.join(map(str, Timing))}.")
-    return timing
-
-
-def anomaly_of(check: Check) -> Anomaly | None:
-    """Return the `anomaly` of a check, if it declares one. Raises BadInput for any other type."""
-    anomaly = getattr(check, "anomaly", None)
-    if anomaly is not None and not isinstance(anomaly, Anomaly):
-        raise BadInput(
-            f'{type(check).__name__}: `anomaly` must be a chaosctl.Anomaly, such as Anomaly("seat sold twice").'
-        )
-    try:  # A wrong field would make verdict.json unreadable.
-        return msgspec.convert(msgspec.structs.asdict(anomaly), Anomaly) if anomaly else None
-    except msgspec.ValidationError as error:
-        raise BadInput(f"{type(check).__name__}: `anomaly` has a wrong field: {error}.") from error
 
 
 def require_valid_damage(name: str, result: CheckResult) -> None:

@@ -6,12 +6,11 @@ every 100 ms, and a sample counts for the phase in which its middle lies.
 
 from collections import defaultdict
 from collections.abc import Callable, Sequence
-from typing import ClassVar
 
 from chaosctl.analysis.facts.overloads import overloads_of
 from chaosctl.analysis.facts.phases import PhaseName
 from chaosctl.analysis.metrics.demand import revision_for_probed_writes
-from chaosctl.analysis.metrics.metric import Dimension, Direction, Interval, Observed
+from chaosctl.analysis.metrics.metric import Interval, Metric, Observed
 from chaosctl.analysis.metrics.needs import CPU
 from chaosctl.recording.event_types.runner import CpuUsed
 from chaosctl.recording.events import events_of
@@ -20,14 +19,14 @@ from chaosctl.recording.spans import merge_spans, total_length_ns
 from chaosctl.support.units import NS_PER_S
 
 
-class Utilization:
+class Utilization(Metric):
     """Utilization of the busiest node: the fraction of the time in which it was receiving or sending messages."""
 
-    unit: ClassVar[str] = "share"
-    better: ClassVar[Direction] = "lower"
-    dimensions: ClassVar[tuple[Dimension, ...]] = ("phase", "node")
+    unit = "share"
+    better = "lower"
+    dimensions = ("phase", "node")
     needs = (CPU,)
-    revision: ClassVar[int] = 2
+    revision = 2
     oldest_comparable_revision = staticmethod(revision_for_probed_writes)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
@@ -37,21 +36,21 @@ class Utilization:
         return _by_phase_and_node(observed, utilization)
 
 
-class QueueLength:
+class QueueLength(Metric):
     """Peak number of messages that one node had received and not yet handled. `cpu.queue` limits it."""
 
-    unit: ClassVar[str] = "messages"
-    better: ClassVar[Direction] = "lower"
-    dimensions: ClassVar[tuple[Dimension, ...]] = ("phase", "node")
+    unit = "messages"
+    better = "lower"
+    dimensions = ("phase", "node")
     needs = (CPU,)
-    revision: ClassVar[int] = 2
+    revision = 2
     oldest_comparable_revision = staticmethod(revision_for_probed_writes)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         return _by_phase_and_node(observed, lambda samples: max(sample.queue for sample in samples))
 
 
-class OverloadTime:
+class OverloadTime(Metric):
     """Time in which some node was overloaded, including the grace period.
 
     A node is overloaded while any of these is true:
@@ -63,9 +62,9 @@ class OverloadTime:
     If the system had not recovered when the load ended, the value is a lower bound.
     """
 
-    unit: ClassVar[str] = "s"
-    better: ClassVar[Direction] = "lower"
-    dimensions: ClassVar[tuple[Dimension, ...]] = ()
+    unit = "s"
+    better = "lower"
+    dimensions = ()
     needs = (CPU,)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:

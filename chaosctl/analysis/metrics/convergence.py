@@ -12,7 +12,7 @@ from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Hashable
 from operator import attrgetter, itemgetter
-from typing import ClassVar, NamedTuple
+from typing import NamedTuple
 
 from chaosctl.analysis.facts.registers import stored_name
 from chaosctl.analysis.facts.visibility import visibility_of
@@ -20,9 +20,8 @@ from chaosctl.analysis.facts.visibility.accesses import Read, Write, missed_by_f
 from chaosctl.analysis.metrics.consistency import WITH_CONCURRENT_READS
 from chaosctl.analysis.metrics.metric import (
     PHASES,
-    Dimension,
-    Direction,
     Interval,
+    Metric,
     Observed,
     longest_duration,
     longest_part_s,
@@ -40,7 +39,7 @@ from chaosctl.recording.spans import Span
 from chaosctl.support.units import END_OF_TIME
 
 
-class ConvergenceTime:
+class ConvergenceTime(Metric):
     """Longest time until a write was visible everywhere.
 
     If a write is acknowledged at 2 s and the last read that misses it begins at 2.4 s, the value is 0.4 s. The write
@@ -63,9 +62,9 @@ class ConvergenceTime:
     increment or a much older one. Registers can hide old writes too, but a set shows exactly what is missing.
     """
 
-    unit: ClassVar[str] = "s"
-    better: ClassVar[Direction] = "lower"
-    dimensions: ClassVar[tuple[Dimension, ...]] = ("phase",)
+    unit = "s"
+    better = "lower"
+    dimensions = ("phase",)
     needs = (AnyOf(data_types=WITH_CONCURRENT_READS, events=("prepared",)), READS, WRITES)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:

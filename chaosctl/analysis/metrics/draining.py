@@ -1,14 +1,12 @@
 """What a graceful shutdown of a real program costs the requests that it is working on."""
 
-from typing import ClassVar
-
 from chaosctl.analysis.facts.drains import drains_of
-from chaosctl.analysis.metrics.metric import Dimension, Direction, Observed
+from chaosctl.analysis.metrics.metric import Metric, Observed
 from chaosctl.analysis.metrics.needs import CLIENTS, FAULT, SERVICE
 from chaosctl.recording.files.measurements import MeasuredValue
 
 
-class DroppedRequests:
+class DroppedRequests(Metric):
     """HTTP requests that were in flight at SIGTERM, and got no response, or a new server error.
 
     A request is in flight if it was sent in full, and the program had begun to read it. So connections that were
@@ -16,9 +14,9 @@ class DroppedRequests:
     flight, the metric has no value.
     """
 
-    unit: ClassVar[str] = "requests"
-    better: ClassVar[Direction] = "lower"
-    dimensions: ClassVar[tuple[Dimension, ...]] = ("node",)
+    unit = "requests"
+    better = "lower"
+    dimensions = ("node",)
     needs = (SERVICE, CLIENTS, FAULT)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:

@@ -10,7 +10,6 @@ to do distributed locking", 2016). The number of the leader's term is such a tok
 
 from bisect import bisect_right
 from operator import attrgetter
-from typing import ClassVar
 
 from chaosctl.analysis.facts.leadership import (
     leader_counts_between,
@@ -22,9 +21,8 @@ from chaosctl.analysis.facts.phases import ALL, FAULTS
 from chaosctl.analysis.metrics.failover import with_polling_precision
 from chaosctl.analysis.metrics.metric import (
     PHASES,
-    Dimension,
-    Direction,
     Interval,
+    Metric,
     Observed,
     counts_by_phase,
     longest_duration,
@@ -37,16 +35,16 @@ from chaosctl.recording.spans import intersect_spans, merge_spans, total_length_
 from chaosctl.support.units import NS_PER_S
 
 
-class LeaderChanges:
+class LeaderChanges(Metric):
     """Number of elections that a node won, including the first one of the run.
 
     Like etcd's count of leader changes, it excludes elections that no node won. `failover-time` shows their cost.
     A leader that is elected again counts too, which it does not for `failovers`.
     """
 
-    unit: ClassVar[str] = "elections"
-    better: ClassVar[Direction] = "lower"
-    dimensions: ClassVar[tuple[Dimension, ...]] = ("phase",)
+    unit = "elections"
+    better = "lower"
+    dimensions = ("phase",)
     needs = (LEADER,)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
@@ -56,15 +54,15 @@ class LeaderChanges:
         return _count_starts(observed, [term.start_ns for term in observed.terms])
 
 
-class Failovers:
+class Failovers(Metric):
     """Number of times that another node took over as the leader.
 
     If n1 is elected, crashes, and is elected again, the value is 0, although `leader-changes` is 2.
     """
 
-    unit: ClassVar[str] = "failovers"
-    better: ClassVar[Direction] = "lower"
-    dimensions: ClassVar[tuple[Dimension, ...]] = ("phase",)
+    unit = "failovers"
+    better = "lower"
+    dimensions = ("phase",)
     needs = (LEADER,)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
@@ -81,12 +79,12 @@ def _count_starts(observed: Observed, starts_ns: list[int]) -> list[MeasuredValu
     return counts_by_phase(observed, times_ns, samples=1)
 
 
-class DualLeaderTime:
+class DualLeaderTime(Metric):
     """Time in which two or more nodes considered themselves the leader. Terms can make this harmless."""
 
-    unit: ClassVar[str] = "s"
-    better: ClassVar[Direction] = "lower"
-    dimensions: ClassVar[tuple[Dimension, ...]] = ("phase",)
+    unit = "s"
+    better = "lower"
+    dimensions = ("phase",)
     needs = (LEADER,)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
@@ -125,7 +123,7 @@ class DualLeaderTime:
         return with_polling_precision(values, observed)
 
 
-class LeaderConvergenceTime:
+class LeaderConvergenceTime(Metric):
     """Time from the end of a partition until exactly one node considers itself the leader.
 
     If a partition heals at 4 s with two leaders, and the stale one steps down at 4.1 s, the value is 0.1 s.
@@ -134,9 +132,9 @@ class LeaderConvergenceTime:
     - The value is a lower bound if there was no single leader before the next partition or the end of the run.
     """
 
-    unit: ClassVar[str] = "s"
-    better: ClassVar[Direction] = "lower"
-    dimensions: ClassVar[tuple[Dimension, ...]] = ()
+    unit = "s"
+    better = "lower"
+    dimensions = ()
     needs = (LEADER, PARTITION)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
@@ -149,16 +147,16 @@ class LeaderConvergenceTime:
         return [longest_duration(observed, waits)] if waits else []
 
 
-class FencedWrites:
+class FencedWrites(Metric):
     """Writes of stale leaders that the resource rejected.
 
     The resource is what leaders write to, such as shared storage. With *fencing*, it rejects a write of term 4 once it
     has seen term 5, so a leader that was replaced can do no damage.
     """
 
-    unit: ClassVar[str] = "writes"
-    better: ClassVar[Direction] = "lower"
-    dimensions: ClassVar[tuple[Dimension, ...]] = ("phase",)
+    unit = "writes"
+    better = "lower"
+    dimensions = ("phase",)
     needs = (AnyOf(data_types=("fenced-work",)), AnyOf(events=("fenced",)))
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
@@ -167,17 +165,17 @@ class FencedWrites:
         return counts_by_phase(observed, times_ns, samples=len(observed.events("written", "fenced")))
 
 
-class UnfencedWrites:
+class UnfencedWrites(Metric):
     """Unfenced writes: those of stale leaders that the resource accepted.
 
     For example, the leader of term 4 wakes from a pause and writes to shared storage after the leader of term 5 did.
     """
 
-    depends_on_time: ClassVar[bool] = False
-    measures_damage: ClassVar[bool] = True
-    unit: ClassVar[str] = "writes"
-    better: ClassVar[Direction] = "lower"
-    dimensions: ClassVar[tuple[Dimension, ...]] = ("phase",)
+    depends_on_time = False
+    measures_damage = True
+    unit = "writes"
+    better = "lower"
+    dimensions = ("phase",)
     needs = (AnyOf(data_types=("fenced-work",)), AnyOf(events=("written",)))
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:

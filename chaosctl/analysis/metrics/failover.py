@@ -12,7 +12,7 @@ lack the newest records, so it asks the workers for theirs, and starts each task
 """
 
 from collections.abc import Iterator
-from typing import ClassVar, NamedTuple
+from typing import NamedTuple
 
 from chaosctl.analysis.facts.leadership import (
     LeaderTerm,
@@ -25,7 +25,13 @@ from chaosctl.analysis.facts.leadership import (
 from chaosctl.analysis.facts.phases import FaultPeriod
 from chaosctl.analysis.facts.quorums import quorum_at
 from chaosctl.analysis.metrics.failure_detectors import crash_detections
-from chaosctl.analysis.metrics.metric import Dimension, Direction, Interval, Observed, counts_by_phase, longest_duration
+from chaosctl.analysis.metrics.metric import (
+    Interval,
+    Metric,
+    Observed,
+    counts_by_phase,
+    longest_duration,
+)
 from chaosctl.analysis.metrics.needs import FAULT, LEADER, AnyOf
 from chaosctl.faults.node_faults import Operator
 from chaosctl.faults.row import FaultRow
@@ -37,7 +43,7 @@ from chaosctl.recording.spans import subtract_spans
 from chaosctl.support.units import END_OF_TIME, NS_PER_S
 
 
-class DetectionTime:
+class DetectionTime(Metric):
     """Time from a fault on the leader until a node suspects it or starts an election. The longest counts.
 
     If the leader crashes at 1 s and the first election starts at 1.2 s, the value is 0.2 s. Nodes that a partition had
@@ -48,9 +54,9 @@ class DetectionTime:
     than the other detections took.
     """
 
-    unit: ClassVar[str] = "s"
-    better: ClassVar[Direction] = "lower"
-    dimensions: ClassVar[tuple[Dimension, ...]] = ()
+    unit = "s"
+    better = "lower"
+    dimensions = ()
     needs = (FAULT, AnyOf(events=("suspected", "election_started")))
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
@@ -61,7 +67,7 @@ class DetectionTime:
         return _longest_reaction(observed, list(_leader_detections(observed)))
 
 
-class FailoverTime:
+class FailoverTime(Metric):
     """Time from a fault that ends a leader's term until a node becomes leader. This may be the same node.
 
     If the leader crashes at 1 s and n2 wins the election at 1.3 s, the value is 0.3 s. If a long fault also ends later
@@ -78,11 +84,11 @@ class FailoverTime:
       true value is then in `extra.bounds`, and a threshold between them is `unknown`.
     """
 
-    unit: ClassVar[str] = "s"
-    better: ClassVar[Direction] = "lower"
-    dimensions: ClassVar[tuple[Dimension, ...]] = ()
+    unit = "s"
+    better = "lower"
+    dimensions = ()
     needs = (LEADER, FAULT)
-    revision: ClassVar[int] = 2  # In revision 1, a fault on the followers counted only once the leader stepped down.
+    revision = 2  # In revision 1, a fault on the followers counted only once the leader stepped down.
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the longest time; nothing if no fault ended a leader's term."""
@@ -95,12 +101,12 @@ class FailoverTime:
         return with_polling_precision(values, observed)
 
 
-class DuplicateExecutions:
+class DuplicateExecutions(Metric):
     """Duplicate executions of tasks, beyond the first execution of each."""
 
-    unit: ClassVar[str] = "runs"
-    better: ClassVar[Direction] = "lower"
-    dimensions: ClassVar[tuple[Dimension, ...]] = ("phase",)
+    unit = "runs"
+    better = "lower"
+    dimensions = ("phase",)
     needs = (AnyOf(events=("started",)),)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
@@ -115,12 +121,12 @@ class DuplicateExecutions:
         return counts_by_phase(observed, repeats_ns, samples=len(runs))
 
 
-class TasksRecovered:
+class TasksRecovered(Metric):
     """Entries that a new leader lacked and recovered from its workers."""
 
-    unit: ClassVar[str] = "tasks"
-    better: ClassVar[Direction] = "lower"
-    dimensions: ClassVar[tuple[Dimension, ...]] = ()
+    unit = "tasks"
+    better = "lower"
+    dimensions = ()
     needs = (AnyOf(events=("recovered",)),)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:

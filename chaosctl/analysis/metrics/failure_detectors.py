@@ -9,27 +9,27 @@ that runs is a *mistake*, even if that node is paused or partitioned off.
 
 from collections.abc import Iterator
 from math import inf
-from typing import ClassVar, NamedTuple
+from typing import NamedTuple
 
 from chaosctl.analysis.facts.phases import PhaseName
 from chaosctl.analysis.facts.suspicions import watches_of
-from chaosctl.analysis.metrics.metric import PHASES, Dimension, Direction, Interval, Observed
+from chaosctl.analysis.metrics.metric import PHASES, Interval, Metric, Observed
 from chaosctl.analysis.metrics.needs import PATTERN, AnyOf
 from chaosctl.recording.files.measurements import MeasuredValue
 from chaosctl.recording.spans import clip_span, intersect_spans, total_length_ns
 from chaosctl.support.units import NS_PER_S
 
 
-class MistakeRate:
+class MistakeRate(Metric):
     """False positives of a failure detector per second (1 / T_MR). Mean over all pairs of nodes.
 
     A pair is one monitor and one node that it watches. Two false alarms in 10 s give that pair 0.2 per second. T_MR is
     the literature's name for the time between two mistakes.
     """
 
-    unit: ClassVar[str] = "1/s"
-    better: ClassVar[Direction] = "lower"
-    dimensions: ClassVar[tuple[Dimension, ...]] = ("phase",)
+    unit = "1/s"
+    better = "lower"
+    dimensions = ("phase",)
     needs = (PATTERN, AnyOf(data_types=("suspects",)))
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
@@ -41,16 +41,16 @@ class MistakeRate:
         return values
 
 
-class QueryAccuracy:
+class QueryAccuracy(Metric):
     """Fraction of the time in which a failure detector trusts a running node (P_A). Mean over all pairs of nodes.
 
     A monitor that suspects a running node for 1 s out of 10 s has an accuracy of 90 %. P_A is the literature's name for
     this ratio. On average, a mistake lasts (1 - `query-accuracy`) / `mistake-rate` seconds.
     """
 
-    unit: ClassVar[str] = "share"
-    better: ClassVar[Direction] = "higher"
-    dimensions: ClassVar[tuple[Dimension, ...]] = ("phase",)
+    unit = "share"
+    better = "higher"
+    dimensions = ("phase",)
     needs = (PATTERN, AnyOf(data_types=("suspects",)))
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:

@@ -1,9 +1,7 @@
 """How long a lock outlives its lease."""
 
-from typing import ClassVar
-
 from chaosctl.analysis.facts.leases import ended_leases, first_overdue_refusal
-from chaosctl.analysis.metrics.metric import Dimension, Direction, Observed
+from chaosctl.analysis.metrics.metric import Metric, Observed
 from chaosctl.analysis.metrics.needs import Feature
 from chaosctl.experiment.validation.scope import Scope
 from chaosctl.recording.files.measurements import MeasuredValue
@@ -17,7 +15,7 @@ def _has_lease(scope: Scope) -> bool:
     return is_lock and bool(scope.experiment.workload.options.get("lease"))
 
 
-class LeaseOverrun:
+class LeaseOverrun(Metric):
     """The longest time for which a lock was still refused after its lease had ended.
 
     It runs from one `lease` after the response that granted the lock, until the last refused acquire was sent. A
@@ -28,9 +26,9 @@ class LeaseOverrun:
     that is still refused a whole lease after the last recovery, and a shorter overrun needs a threshold.
     """
 
-    unit: ClassVar[str] = "s"
-    better: ClassVar[Direction] = "lower"
-    dimensions: ClassVar[tuple[Dimension, ...]] = ()
+    unit = "s"
+    better = "lower"
+    dimensions = ()
     needs = (Feature(_has_lease, "there is no lock with a lease (workload.options.lease)"),)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:

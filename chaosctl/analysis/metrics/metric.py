@@ -19,12 +19,14 @@ Most metrics collect their observations, and pass them to one of three functions
 Each value also has the number of observations behind it: its *samples*.
 """
 
+from abc import ABC, abstractmethod
 from collections import Counter
 from functools import cached_property
-from typing import ClassVar, Literal, NamedTuple, Protocol
+from typing import Literal, NamedTuple
 
 from chaosctl.analysis.facts.leadership import LeaderTerm, terms_of
 from chaosctl.analysis.facts.phases import AFTER, ALL, BEFORE, FAULTS, PhaseName, Phases
+from chaosctl.experiment.catalogue import FileNeed
 from chaosctl.recording.calls import Call, workload_calls
 from chaosctl.recording.events import node_events
 from chaosctl.recording.files.measurements import MeasuredValue
@@ -35,6 +37,8 @@ from chaosctl.support.units import END_OF_TIME, NS_PER_S
 
 PHASES: tuple[PhaseName, ...] = (ALL, BEFORE, FAULTS, AFTER)
 
+FIRST_REVISION = 1
+
 Direction = Literal["higher", "lower", ""]
 """Which values of a metric are better. It is empty for a count that is neither good nor bad."""
 
@@ -42,32 +46,33 @@ Dimension = Literal["phase", "side", "f", "node", "region", "fault"]
 """What a metric can be broken down by: the phase, side of a partition, operation, node, region or fault."""
 
 
-class Metric(Protocol):
-    """What a metric class must have. `chaosctl list` prints its docstring.
+class Metric(ABC):
+    """A measurement of a run. `chaosctl list` prints the docstring of each metric."""
 
-    More class attributes are optional:
-
-    - `needs`: what an experiment must have for this metric, such as a leader (see `needs.py`).
-    - `types`: the kinds into which the metric splits its value, such as the causes of aborts.
-    - `depends_on_time`: False if a slow machine cannot make the value worse in a correct system, as with lost writes.
-    - `counts_violations`: True if the value depends on time, but a system that promises 0 keeps that on any machine,
-      as with stale reads.
-    - `measures_damage`: True if any value above 0 is damage to data. Reports then give it no tick, even if it meets a
-      threshold.
-    - `revision`: the number of a built-in metric's definition, by default 1. Raise it with each change that gives the
-      same system another value, so that older baselines leave the metric out. If the change affects only some runs,
-      `oldest_comparable_revision(recording)` says which revisions still agree on a run.
-
-    `chaosctl validate` uses the first two to reject a threshold that could never have a value.
-    """
-
-    unit: ClassVar[str]
+    unit: str
     """Such as "s", "share" or "messages"."""
-    better: ClassVar[Direction]
-    dimensions: ClassVar[tuple[Dimension, ...]]
+    better: Direction
+    dimensions: tuple[Dimension, ...]
+    needs: tuple[FileNeed, ...] = ()
+    """What an experiment must have, such as a leader (see `needs.py`). Otherwise `validate` rejects a threshold."""
+    types: tuple[str, ...] = ()
+    """The kinds into which the metric splits its value, such as the causes of aborts."""
+    depends_on_time: bool = True
+    """False if a slow machine cannot make the value worse in a correct system, as with lost writes."""
+    counts_violations: bool = False
+    """The value depends on time, but a system that promises 0 keeps that on any machine, as with stale reads."""
+    measures_damage: bool = False
+    """Any value above 0 is damage to data. Reports then give it no tick, even if it meets a threshold."""
+    revision: int = FIRST_REVISION
+    """Raise it with each change that gives the same system another value, so that older baselines leave it out."""
 
+    @abstractmethod
     def measure(self, observed: "Observed") -> list[MeasuredValue]:
         """Return the metric's values; an empty list if the run cannot show it."""
+
+    def oldest_comparable_revision(self, _recording: Recording, /) -> int:
+        """Return the oldest revision that agrees with this one on a run. Override it if a change affects only some."""
+        return self.revision
 
 
 class Observed:

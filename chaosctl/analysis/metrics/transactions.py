@@ -17,16 +17,15 @@ without any has no value, rather than a count of 0.
 
 from collections import Counter, defaultdict
 from itertools import chain
-from typing import ClassVar, NamedTuple
+from typing import NamedTuple
 
 from chaosctl.analysis.facts.deliveries import dead_letters, final_message_states, first_deliveries
 from chaosctl.analysis.facts.phases import AFTER, BEFORE, FAULTS
 from chaosctl.analysis.facts.transactions import branches_of
 from chaosctl.analysis.metrics.metric import (
     PHASES,
-    Dimension,
-    Direction,
     Interval,
+    Metric,
     Observed,
     RatioSample,
     counts_by_phase,
@@ -62,7 +61,7 @@ ABORT_CAUSES = (
 )
 
 
-class InDoubtTime:
+class InDoubtTime(Metric):
     """Time in which a participant was prepared but did not know the outcome. The longest counts.
 
     A participant that has voted yes must wait for the coordinator's decision. If it votes at 1 s and learns the
@@ -73,9 +72,9 @@ class InDoubtTime:
     - `extra.total` is the sum of all these waits.
     """
 
-    unit: ClassVar[str] = "s"
-    better: ClassVar[Direction] = "lower"
-    dimensions: ClassVar[tuple[Dimension, ...]] = ("phase", "node")
+    unit = "s"
+    better = "lower"
+    dimensions = ("phase", "node")
     needs = (AnyOf(events=("prepared",)),)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
@@ -94,7 +93,7 @@ class InDoubtTime:
         return values
 
 
-class AbortRate:
+class AbortRate(Metric):
     """Fraction of decided transactions that were aborted, by cause.
 
     A threshold selects a cause with `type`. Transfers that an outbox's receiver rejected count too. The causes are:
@@ -109,10 +108,10 @@ class AbortRate:
     - `heuristic-decision`: an operator forced the abort.
     """
 
-    types: ClassVar[tuple[str, ...]] = ABORT_CAUSES
-    unit: ClassVar[str] = "share"
-    better: ClassVar[Direction] = "lower"
-    dimensions: ClassVar[tuple[Dimension, ...]] = ("phase",)
+    types = ABORT_CAUSES
+    unit = "share"
+    better = "lower"
+    dimensions = ("phase",)
     needs = (AnyOf(events=("decided",)),)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
@@ -134,12 +133,12 @@ class AbortRate:
         return values
 
 
-class Redeliveries:
+class Redeliveries(Metric):
     """Messages that were sent to their consumer again."""
 
-    unit: ClassVar[str] = "messages"
-    better: ClassVar[Direction] = "lower"
-    dimensions: ClassVar[tuple[Dimension, ...]] = ("phase",)
+    unit = "messages"
+    better = "lower"
+    dimensions = ("phase",)
     needs = (AnyOf(events=("redelivered",)),)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
@@ -148,7 +147,7 @@ class Redeliveries:
         return counts_by_phase(observed, times_ns, samples=len(observed.events("message_stored")))
 
 
-class DeduplicatedMessages:
+class DeduplicatedMessages(Metric):
     """Messages and steps that were deduplicated, and so had no effect.
 
     These are messages of an outbox or broker, prepares and commits, Try, Confirm and Cancel, and steps and
@@ -156,9 +155,9 @@ class DeduplicatedMessages:
     nodes do not record them.
     """
 
-    unit: ClassVar[str] = "messages"
-    better: ClassVar[Direction] = ""
-    dimensions: ClassVar[tuple[Dimension, ...]] = ("phase",)
+    unit = "messages"
+    better = ""
+    dimensions = ("phase",)
     needs = (AnyOf(events=("absorbed",)),)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
@@ -173,7 +172,7 @@ class DeduplicatedMessages:
         return counts_by_phase(observed, [event.time for event in duplicates], samples=deliveries)
 
 
-class ReorderedMessages:
+class ReorderedMessages(Metric):
     """Fraction of messages that their consumer processed after a later message of the same producer.
 
     If a producer commits the messages 1, 2, 3 and 4, and their consumer processes 3, 1, 2 and 4, then 1 and 2 were
@@ -182,9 +181,9 @@ class ReorderedMessages:
     Only the first delivery of a message counts, and it counts in the phase in which the producer committed it.
     """
 
-    unit: ClassVar[str] = "share"
-    better: ClassVar[Direction] = "lower"
-    dimensions: ClassVar[tuple[Dimension, ...]] = ("phase",)
+    unit = "share"
+    better = "lower"
+    dimensions = ("phase",)
     needs = (AnyOf(events=("message_stored",)),)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
@@ -200,12 +199,12 @@ class ReorderedMessages:
         return ratios_by_phase(observed, samples) if len(samples) > len(newest) else []
 
 
-class DeadLetters:
+class DeadLetters(Metric):
     """Messages in the dead-letter queue at the end of the run. `extra.ever` includes those delivered later."""
 
-    unit: ClassVar[str] = "messages"
-    better: ClassVar[Direction] = "lower"
-    dimensions: ClassVar[tuple[Dimension, ...]] = ()
+    unit = "messages"
+    better = "lower"
+    dimensions = ()
     needs = (AnyOf(events=("message_stored",)),)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:

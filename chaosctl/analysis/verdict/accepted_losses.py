@@ -165,7 +165,7 @@ def _other_violation(name: str, result: CheckResult, recording: Recording) -> Ch
     """Return what a failed check finds apart from the lost writes, or None if it finds nothing else."""
     if name == DURABILITY:
         return None
-    if getattr(load_check(name, info=recording.info), "holds_despite_loss", False):
+    if load_check(name, info=recording.info).holds_despite_loss:
         return result
     if not has_independent_keys(recording.info):
         is_only_loss = bool(result.damage) and all("lost-writes" in damage.counted_as for damage in result.damage)

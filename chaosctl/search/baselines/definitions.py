@@ -8,24 +8,21 @@ from collections.abc import Iterable, Mapping
 
 from chaosctl.analysis.facts.phases import ALL
 from chaosctl.analysis.metrics import METRICS, load
+from chaosctl.analysis.metrics.metric import FIRST_REVISION
 from chaosctl.recording.files.search_documents import BaselineChange
 from chaosctl.recording.recording import Recording
-
-FIRST_REVISION = 1
 
 
 def revisions_of(metrics: Iterable[str]) -> dict[str, int]:
     """Return the current revision of each built-in metric among these."""
-    return {name: getattr(load(name), "revision", FIRST_REVISION) for name in metrics if name in METRICS}
+    return {name: load(name).revision for name in metrics if name in METRICS}
 
 
 def redefined(metrics: Iterable[str], saved_revisions: Mapping[str, int], recording: Recording) -> list[str]:
     """Return those of a baseline's metrics that now measure something else in runs such as this one."""
     names = []
     for name, current in revisions_of(metrics).items():
-        oldest = current
-        if oldest_comparable := getattr(load(name), "oldest_comparable_revision", None):
-            oldest = oldest_comparable(recording)
+        oldest = load(name).oldest_comparable_revision(recording)
         if not oldest <= saved_revisions.get(name, FIRST_REVISION) <= current:
             names.append(name)
     return names

@@ -8,8 +8,9 @@ from functools import cache
 from importlib import import_module
 
 from chaosctl.analysis.checks import load_check
+from chaosctl.analysis.metrics import load as load_metric
 from chaosctl.patterns import load_pattern
-from chaosctl.runner.catalogue import catalogue, load_fault, load_metric, load_workload
+from chaosctl.runner.catalogue import catalogue, load_fault, load_workload
 
 JOB_MODULES = ("chaosctl.search.seed_job", "chaosctl.runner.runtimes.simulation")
 

@@ -7,7 +7,7 @@ from functools import cache, cached_property, partial
 from typing import Any, NamedTuple, Self
 
 from chaosctl.analysis.checks import load_check
-from chaosctl.analysis.checks.check import Timing, timing_of
+from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.findings.result import Verdict
 from chaosctl.analysis.verdict.checking import checks_of_prefix, run_check
 from chaosctl.recording.event_types.runner import Died, Exited, Killed, Ready, RunnerEvent, Started
@@ -80,7 +80,7 @@ class Judge:
         self.misfits: dict[str, str] = {}
         """Why a check could not read a recording, by its name."""
         self.names_by_timing = {
-            timing: [name for name, check in self.checks.items() if timing_of(check) is timing] for timing in self.reads
+            timing: [name for name, check in self.checks.items() if check.timing is timing] for timing in self.reads
         }
 
     def judge(self, rows: Recording, *, has_messages: bool) -> CheckVerdicts:

@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from chaosctl.analysis.checks.check import Timing
+from chaosctl.analysis.checks.check import Check, Timing
 from chaosctl.analysis.findings.result import (
     Anomaly,
     Damage,
@@ -28,7 +28,7 @@ LATE = overdue("Late.", since_ns=9000 * MS, waits_for=[])
 """In a run that ends at 10 s, the system had only 1 s of the 2 s that it may need."""
 
 
-class FixedCheck:
+class FixedCheck(Check):
     """Returns or raises what it is given."""
 
     needs = ()

@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from itertools import pairwise, zip_longest
 from typing import NamedTuple
 
-from chaosctl.analysis.checks.check import Timing, final_window_ns
+from chaosctl.analysis.checks.check import Check, Timing, final_window_ns
 from chaosctl.analysis.checks.evidence import event_evidence
 from chaosctl.analysis.checks.needs import CompleteRun, Declared, NamedLeaders
 from chaosctl.analysis.facts.damaged_files import damaged_nodes
@@ -38,7 +38,7 @@ from chaosctl.recording.events import events_of, node_events
 from chaosctl.recording.recording import Recording
 
 
-class EventualLeader:
+class EventualLeader(Check):
     """After the grace period, there is exactly one leader."""
 
     rank = Rank.PROGRESS
@@ -82,7 +82,7 @@ def _single_leader_until_ns(recording: Recording) -> int:
     return max(ends_ns, default=0)
 
 
-class LeaderAgreement:
+class LeaderAgreement(Check):
     """After the grace period, all running members agree on the leader, and that leader is running.
 
     A service gets this check if its followers name the leader in their response to the `leader` request.

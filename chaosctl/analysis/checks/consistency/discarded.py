@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from chaosctl.analysis.checks.check import Timing
+from chaosctl.analysis.checks.check import Check, Timing
 from chaosctl.analysis.checks.consistency.replicas import read_summary
 from chaosctl.analysis.checks.evidence import event_evidence, operation_evidence, value_text
 from chaosctl.analysis.checks.needs import Reportable, Sent
@@ -26,7 +26,7 @@ from chaosctl.recording.events import events_of, incarnation_of
 from chaosctl.recording.recording import Recording
 
 
-class NoResurrectedVersions:
+class NoResurrectedVersions(Check):
     """A version that a replica has overwritten or discarded never reappears.
 
     Replicas report their versions of each key (`stored`), and the writes that they discard (`discarded`).

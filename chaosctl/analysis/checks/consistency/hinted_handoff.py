@@ -15,7 +15,7 @@ from collections.abc import Iterator
 
 import msgspec
 
-from chaosctl.analysis.checks.check import Timing
+from chaosctl.analysis.checks.check import Check, Timing
 from chaosctl.analysis.checks.evidence import timed_evidence
 from chaosctl.analysis.checks.needs import CompleteRun, MessageLog
 from chaosctl.analysis.facts.transactions import settled_by_ns
@@ -31,7 +31,7 @@ HANDOFF_MARGIN = 1.5
 """A safety factor on the time that a handoff needs according to the retry interval and the timeouts."""
 
 
-class HintsDelivered:
+class HintsDelivered(Check):
     """After the grace period, every hinted write for an unreachable replica has been handed off to it."""
 
     timing = Timing.END_OF_RUN

@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from chaosctl.analysis.checks.check import Timing
+from chaosctl.analysis.checks.check import Check, Timing
 from chaosctl.analysis.checks.evidence import client_name, operation_evidence
 from chaosctl.analysis.checks.needs import Sent
 from chaosctl.analysis.facts.phases import fault_periods
@@ -45,7 +45,7 @@ class _MinorityHasClients:
         )
 
 
-class NoMinorityProgress:
+class NoMinorityProgress(Check):
     """No progress without a quorum: the minority side of a partition completes no operation that starts there.
 
     The usual cause of a violation is a quorum that counts only the reachable nodes.

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
-from chaosctl.analysis.checks.check import Timing
+from chaosctl.analysis.checks.check import Check, Timing
 from chaosctl.analysis.checks.evidence import caller_name, key_name, operation_evidence, value_text
 from chaosctl.analysis.checks.final_reads import why_still_lagging
 from chaosctl.analysis.checks.needs import CompleteRun, Succeeded
@@ -21,7 +21,7 @@ from chaosctl.recording.recording import Recording, RunInfo
 NO_RESURRECTION = "no-resurrection"
 
 
-class NoResurrection:
+class NoResurrection(Check):
     """A deleted record or key, or an element that was removed from a set, never comes back.
 
     It fails if a read that began after the acknowledged delete returns the old value. The usual causes are a delete

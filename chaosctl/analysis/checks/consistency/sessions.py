@@ -22,7 +22,7 @@ from typing import Any, ClassVar, Literal, NamedTuple
 
 from msgspec.structs import replace
 
-from chaosctl.analysis.checks.check import Timing
+from chaosctl.analysis.checks.check import Check, Timing
 from chaosctl.analysis.checks.consistency.objects import has_keys
 from chaosctl.analysis.checks.evidence import call_text, count_text, operation_evidence
 from chaosctl.analysis.checks.linearizability.models import KeyValue, Model, Register
@@ -89,7 +89,7 @@ class _StaleAccess(NamedTuple):
         return finding.about("operation", self.read.call.invoked.index)
 
 
-class SessionGuarantee:
+class SessionGuarantee(Check):
     """Base class of the four checks."""
 
     timing = Timing.GLOBAL_ORDER

@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from chaosctl.analysis.checks.check import Timing
+from chaosctl.analysis.checks.check import Check, Timing
 from chaosctl.analysis.checks.evidence import caller_name, count_text, key_name, operation_evidence, value_text
 from chaosctl.analysis.checks.needs import CompleteRun, Sent
 from chaosctl.analysis.facts.phases import Phases
@@ -197,7 +197,7 @@ def _update_evidence(record: RecordHistory, first: Call, newer: Call, repeat: Ca
 # The list.
 
 
-class ListMatchesReads:
+class ListMatchesReads(Check):
     """At the end, the list of records has exactly the values that reads find, each once.
 
     The usual cause of a violation is an index or a cache that a crash leaves behind the records. Values that no client

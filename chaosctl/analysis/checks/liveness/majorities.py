@@ -17,7 +17,7 @@ do not count for this reason.
 
 from msgspec.structs import replace
 
-from chaosctl.analysis.checks.check import Timing
+from chaosctl.analysis.checks.check import Check, Timing
 from chaosctl.analysis.checks.liveness.majority_leaderless import judge_election, longest_leaderless_first_try_ns
 from chaosctl.analysis.checks.liveness.majority_unavailable import judge_store, single_points_of_failure
 from chaosctl.analysis.checks.needs import CompleteRun, RealPrograms
@@ -30,7 +30,7 @@ from chaosctl.recording.events import events_of
 from chaosctl.recording.recording import Recording
 
 
-class MajorityAvailable:
+class MajorityAvailable(Check):
     """During a fault, a healthy majority has a leader within `recovery_timeout`, and a store stays available.
 
     A service gets this check if three or more of its nodes are peers, unless it promises `no-failover`.

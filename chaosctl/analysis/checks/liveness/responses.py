@@ -5,7 +5,7 @@ n1 answers a read in a form that the workload does not know    fails `well-forme
 n1 answers a write, and syncs it to its disk afterwards        fails `fsync-before-ack`
 """
 
-from chaosctl.analysis.checks.check import Timing
+from chaosctl.analysis.checks.check import Check, Timing
 from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, at_time, event_evidence
 from chaosctl.analysis.checks.liveness.ignored_requests import (
     delivered_requests,
@@ -24,7 +24,7 @@ MIN_IGNORED_REQUESTS = 3
 """`Answers` fails only if one node has ignored at least this many requests."""
 
 
-class WellFormedResponses:
+class WellFormedResponses(Check):
     """Every node sends a well-formed response to each request that it receives.
 
     chaosctl always checks this for your own nodes.
@@ -55,7 +55,7 @@ class WellFormedResponses:
         return report_ignored_requests(recording, ignored, although="no fault explains it")
 
 
-class FsyncBeforeAck:
+class FsyncBeforeAck(Check):
     """A node responds to a request only after it has fsynced everything that the request changed.
 
     Otherwise, a crash could undo what the node has acknowledged. The nodes report this themselves, even without a

@@ -15,7 +15,7 @@ from operator import attrgetter
 
 from msgspec.structs import replace
 
-from chaosctl.analysis.checks.check import REDELIVER_ADVICE, Timing, untested_if_disk_lost
+from chaosctl.analysis.checks.check import REDELIVER_ADVICE, Check, Timing, untested_if_disk_lost
 from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, event_evidence
 from chaosctl.analysis.checks.needs import CompleteRun, Reported
 from chaosctl.analysis.checks.transactions.damage import (
@@ -58,7 +58,7 @@ from chaosctl.recording.recording import Recording
 from chaosctl.support.units import NS_PER_S
 
 
-class NoStuckMessages:
+class NoStuckMessages(Check):
     """After the grace period, every message is consumed, withdrawn or dead-lettered.
 
     A message becomes a dead letter after `max_attempts` failed deliveries. An operator can have it redelivered.
@@ -101,7 +101,7 @@ class NoStuckMessages:
         return passed(why, **counts)
 
 
-class NoLostMessages:
+class NoLostMessages(Check):
     """Every message that the message broker acknowledged reaches its consumer."""
 
     anomaly = Anomaly("message lost", counted_as=("lost-writes",), is_main=False)

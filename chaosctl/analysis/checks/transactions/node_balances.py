@@ -25,7 +25,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from chaosctl.analysis.checks.check import Timing
+from chaosctl.analysis.checks.check import Check, Timing
 from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, client_name, count_text, event_evidence, operation_evidence
 from chaosctl.analysis.checks.needs import OfDataType, Reported, Succeeded
 from chaosctl.analysis.checks.transactions.transfers import changes_text
@@ -59,7 +59,7 @@ MAX_CONCURRENT_COMMITS = 10
 """An audit with more concurrent commits is skipped, because every subset of them must be tried."""
 
 
-class NoFracturedReadsPerNode:
+class NoFracturedReadsPerNode(Check):
     """Every audit of a node matches its committed transactions, and never sees a partial one.
 
     For example, one node has both accounts of a transfer, and an audit sees only the debit.
@@ -91,7 +91,7 @@ class NoFracturedReadsPerNode:
         return passed(why, audits=compared_count)
 
 
-class NoOverdraft:
+class NoOverdraft(Check):
     """No account balance is ever below zero."""
 
     anomaly = Anomaly("account overdrawn", is_main=False)

@@ -13,7 +13,7 @@ between these bounds.
 from collections import Counter
 from collections.abc import Iterator
 
-from chaosctl.analysis.checks.check import Timing
+from chaosctl.analysis.checks.check import Check, Timing
 from chaosctl.analysis.checks.evidence import (
     MAX_EXAMPLES,
     client_name,
@@ -59,7 +59,7 @@ from chaosctl.recording.events import was_emitted
 from chaosctl.recording.recording import Recording
 
 
-class ResponseMatchesOutcome:
+class ResponseMatchesOutcome(Check):
     """An acknowledged transfer or order takes effect, and a rejected one never does.
 
     For example, the check fails if a client is told that its transfer was rejected, but the money moves.

@@ -12,7 +12,7 @@ from bisect import bisect_left, bisect_right
 from operator import attrgetter
 from typing import NamedTuple
 
-from chaosctl.analysis.checks.check import Timing
+from chaosctl.analysis.checks.check import Check, Timing
 from chaosctl.analysis.checks.evidence import client_name, count_text, operation_evidence
 from chaosctl.analysis.checks.needs import Reportable, Sent
 from chaosctl.analysis.checks.transactions.transfers import legs_text
@@ -42,7 +42,7 @@ from chaosctl.recording.recording import Recording, cached_per_recording
 from chaosctl.support.units import END_OF_TIME
 
 
-class NoSpuriousAborts:
+class NoSpuriousAborts(Check):
     """A transfer or order is rejected only if the accounts do not allow it.
 
     Only rejections for insufficient funds or stock, or for `max_balance`, count.

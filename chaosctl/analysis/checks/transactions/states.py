@@ -15,7 +15,7 @@ Compare the state tables in X/Open, "Distributed Transaction Processing: The XA 
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 
-from chaosctl.analysis.checks.check import KEEP_DISK_ADVICE, Timing
+from chaosctl.analysis.checks.check import KEEP_DISK_ADVICE, Check, Timing
 from chaosctl.analysis.checks.evidence import event_evidence
 from chaosctl.analysis.checks.needs import Declared
 from chaosctl.analysis.checks.transactions.damage import (
@@ -30,7 +30,7 @@ from chaosctl.recording.events import group_by_node, node_events
 from chaosctl.recording.recording import Recording
 
 
-class ValidTransitions:
+class ValidTransitions(Check):
     """A transaction only moves forward: no confirm after a cancel, and only one terminal state.
 
     The pattern declares the order (`states`). An earlier state may reappear if a disk lost the later one.
