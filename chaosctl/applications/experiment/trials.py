@@ -206,8 +206,8 @@ class RaceTrial(TrialAtMessage):
 
     kind: Literal["race"] = "race"
     against: str
-    """The second request: the same one again (`itself`), the same one from another user (`another-user`), or the name
-    of a different one, which may be up to two places earlier or later in the scenario."""
+    """The second request. `itself` repeats the first, and `another-user` sends it as another user. Or name a request
+    up to two places earlier or later in the scenario."""
     until: RaceEnd | None = None
     """Holds the message for longer. With `lock-expiry`, the second request starts only when the lock of the first has
     expired. With `poll`, the hold lasts until a program has polled the rows of the second request."""
@@ -235,8 +235,8 @@ class CrashTrial(TrialTable):
     """The message at which the service is killed. If the service sends or receives it, the message is lost. Default:
     just before the request."""
     target: str = Field(min_length=1)
-    """The service to kill. Of several replicas, it is the one that sends or receives the message, or without `when` the
-    active one."""
+    """The service to kill. Of several replicas, it is the one that sends or receives the message. Without `when`, it is
+    the active one."""
     restart_after: DurationRange
     """How long the service stays down."""
 

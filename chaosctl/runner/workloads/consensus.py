@@ -43,9 +43,9 @@ class ConsensusOptions(FinalReadOptions, frozen=True):
     starts_with_first_fault: ClassVar[bool] = True
 
     start: Duration = 0.0
-    """When clients begin to propose. If all faults have fixed times, the default is that of the first, so it is
-    injected before a value is chosen. With "0s", a later fault shows whether the chosen value survives. That is the
-    default if a fault erases state, as `disk = "wipe"` does.
+    """When clients begin to propose. If all faults have fixed times, the default is the first one's, so that it comes
+    before a value is chosen. If a fault erases state, as `disk = "wipe"` does, the default stays "0s". A later fault
+    then shows whether the chosen value survives.
     """
 
 
