@@ -62,7 +62,7 @@ MAX_NOTE_CHARS = 1000
 
 def untested_notes(recording: Recording, *, tried_elsewhere: Collection[str] = ()) -> list[str]:
     """Return all limits and circumstances as sentences. `tried_elsewhere` names faults that another run covers."""
-    limits = [f"Not tested: {text}." for text in untested(recording)]
+    limits = [f"Untested: {text}." for text in untested(recording)]
     return [printable(note, MAX_NOTE_CHARS) for note in [*limits, *circumstances(recording, tried_elsewhere)]]
 
 

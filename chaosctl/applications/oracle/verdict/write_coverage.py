@@ -7,7 +7,7 @@ The rules below yield what was left out, as one of three types:
 
     _Gap            prevents a pass                    a write to a store that we cannot read, such as a SQLite file
     _NotCompared    is listed under "Not compared"     a heartbeat, or an ID that varies between reference runs
-    _NotTested      is listed under "Not tested"       faults in a request that only reads
+    _NotTested      is listed under "Untested"         faults in a request that only reads
 """
 
 from collections import defaultdict
