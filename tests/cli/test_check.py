@@ -511,6 +511,17 @@ def test_a_verdict_must_hold_in_the_order_of_the_rows_and_in_that_of_their_times
     assert "The times contradict the order of the rows" in result.output
 
 
+def test_evidence_has_the_time_of_its_own_row(check):
+    history = """{:type :invoke, :f :read, :process 1}
+    {:type :invoke, :f :read, :process 2}
+    {:type :ok, :f :read, :value nil, :process 2}
+    {:type :ok, :f :read, :value 5, :process 1}"""
+    result = check(with_times(history, (200_000_000, 250_000_000, 900_000_000, 300_000_000)))
+    assert result.code == FAIL
+    assert "0.300 s" in result.output
+    assert "0.900 s" not in result.output
+
+
 def test_equal_times_and_those_of_the_nemesis_contradict_nothing(check):
     result = check(with_times(STALE_READ + "{:process :nemesis :type :info :f :start}", (10, 20, 20, 30, 5)))
     assert result.code == FAIL

@@ -62,7 +62,7 @@ def check_history(path: Path, options: HistoryOptions) -> CheckedHistory:
     else:
         results = _run_default_checks(history)
     if imported.times_contradict_rows:
-        results = _confirmed_in_time_order(results, path, imported, options)
+        history, results = _in_time_order(history, results, path, imported, options)
 
     return CheckedHistory(
         path=str(path),
@@ -98,24 +98,31 @@ def _run_default_checks(history: PreparedHistory) -> dict[str, CheckResult]:
     return results
 
 
-def _confirmed_in_time_order(
-    results: dict[str, CheckResult], path: Path, imported: ImportedHistory, options: HistoryOptions
-) -> dict[str, CheckResult]:
-    """Run the same checks on the rows sorted by time. A result that they do not confirm becomes unknown."""
+def _in_time_order(
+    history: PreparedHistory,
+    results: dict[str, CheckResult],
+    path: Path,
+    imported: ImportedHistory,
+    options: HistoryOptions,
+) -> tuple[PreparedHistory, dict[str, CheckResult]]:
+    """Return the history sorted by time, and its results. One that the order of the rows contradicts is unknown.
+
+    Reports show this history, because only in it does each row have the time that the file gives it.
+    """
     if not imported.sorted_by_time:
         why = (
             "Sorted by time, the rows are not a valid history. Correct the times, or remove them if the order is right."
         )
-        return dict.fromkeys(results, untested(why))
+        return history, dict.fromkeys(results, untested(why))
     recording = replace(imported.recording, operations=imported.sorted_by_time)
-    history = prepare_history(path, replace(imported, recording=recording, notes=[]), options)
-    return {name: _if_agreed(result, _run_check(name, history)) for name, result in results.items()}
+    by_time = prepare_history(path, replace(imported, recording=recording), options)
+    return by_time, {name: _if_agreed(result, _run_check(name, by_time)) for name, result in results.items()}
 
 
 def _if_agreed(by_rows: CheckResult, by_time: CheckResult) -> CheckResult:
     """Return a result only if both orders give it, because we cannot know whether the rows or the clocks are wrong."""
     if by_rows.result is by_time.result:
-        return by_rows
+        return by_time
     return untested(
         f'The order of the rows gives "{by_rows.result}", but that of their times gives "{by_time.result}". '
         "If the times are right, sort the rows by them and remove any indexes. Otherwise remove the times."

@@ -133,7 +133,8 @@ def _import_rows(format_name: str, file: "_HistoryFile", parsed: Iterable[RawRow
         imported.times_contradict_rows = True
         imported.sorted_by_time = operations_by_time(rows)
         imported.notes.append(
-            f"The times contradict the order of the rows, first in line {early.line}. A verdict must hold in both."
+            f"The times contradict the order of the rows, first in line {early.line}. A verdict must hold in both, "
+            "and the evidence numbers the rows by time."
         )
     return imported
 

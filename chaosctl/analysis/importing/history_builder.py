@@ -206,10 +206,11 @@ class _Builder:
         return operation
 
     def _time_ns(self, row: RawRow) -> int:
-        """Return the row's time in nanoseconds. Times never decrease, so they agree with the order of the rows."""
+        """Return the row's time in nanoseconds. Within a log, times never decrease, and so agree with its order."""
         if not self.has_times:
             return len(self.operations) * ROW_INTERVAL_NS
-        previous_ns = self.operations[-1].time if self.operations else -MAX_TIME_NS
+        log = self.nemesis.faults if row.process == NEMESIS else self.operations
+        previous_ns = log[-1].time if log else -MAX_TIME_NS
         return max(previous_ns, int(row.time))
 
 
