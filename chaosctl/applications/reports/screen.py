@@ -5,7 +5,7 @@
       POST /votes/*, with status 201: totals.votes rose by 2.
 
     ✗ doubled          totals, in 1 trial
-    ? to review        Does the difference in audit matter?
+    ? to review        audit, in 2 trials
 
       fault  reset at db -> api: answer to COMMIT (INSERT votes, UPDATE totals)
           1  api -> db: UPDATE totals SET votes = votes + ?
@@ -14,7 +14,6 @@ The gate has a line for each finding, in the oracle's order. `findings_text.py` 
 """
 
 from collections.abc import Iterator
-from itertools import chain
 from pathlib import Path
 
 from chaosctl.applications.oracle.verdict.causes import answer_line
@@ -30,9 +29,11 @@ from chaosctl.support.text import printable, truncate
 
 NEVER_TESTED = "two faults at once, load"
 
+MAX_ANSWER_CHARS = 1000
 MAX_FINDINGS = 4
 MAX_STATEMENTS = 5
 MAX_REQUESTS = 7
+MAX_NAMES_CHARS = 40
 STEP_CHARS = 71
 """What fits beside the label of a step. The SQL gives way, because the note after it says what happened."""
 
@@ -43,19 +44,21 @@ def exploration_screen(exploration: ApplicationExploration, folder: Path) -> Scr
     subject = ["your application", counted(exploration.tried, "trial")]
     headline = Headline(result, label, printable(exploration.experiment), subject)
     report = folder.parent if is_latest(folder) else folder
+    answer = printable(exploration.why, MAX_ANSWER_CHARS)
     if not exploration.findings:
         return Screen(
             headline=headline,
-            answer=printable(exploration.why),
+            answer=answer,
             gate=list(_gate(exploration)),
             table=_requests_table(exploration),
+            notes=list(_not_compared(exploration)),
             commands=[report_command(report, "--all")],
         )
     worst = exploration.findings[0]
     repeat = [NextCommand("Repeat", printable(rerun_command(worst.file)))] if worst.file else []
     return Screen(
         headline=headline,
-        answer=printable(exploration.why),
+        answer=answer,
         gate=list(_gate(exploration)),
         steps=_steps(worst),
         notes=[NoteLine(label, printable(text)) for label, text in _notes(worst)],
@@ -81,14 +84,21 @@ def _gate(exploration: ApplicationExploration) -> Iterator[GateLine]:
     if not findings:
         more = len(exploration.not_tested) - 1  # The last note is the same for every search.
         yield GateLine(None, "not tested", f"{NEVER_TESTED} and {more} more" if more else NEVER_TESTED)
-        if names := sorted(set(chain(*exploration.not_compared.values()))):
-            yield GateLine(None, "not compared", listed(names))
+
+
+def _not_compared(exploration: ApplicationExploration) -> Iterator[NoteLine]:
+    """Yield the first kind of change that was not compared. Its tables alone would seem to be left out entirely."""
+    kinds = [f"{reason}: {listed(names)}." for reason, names in exploration.not_compared.items()]
+    if len(kinds) > 1:
+        yield NoteLine("Not compared", printable(f"{kinds[0]} The whole report has {len(kinds) - 1} more."))
+    elif kinds:
+        yield NoteLine("Not compared", printable(kinds[0]))
 
 
 def _finding_line(finding: Finding) -> GateLine:
     subjects, trials = listed(finding.subjects), f"in {counted(len(finding.faults), 'trial')}"
     if finding.ignore:
-        value = printable(finding.question)
+        value = f"{listed(finding.matters or finding.subjects, MAX_NAMES_CHARS)}, {trials}"
     elif finding.question:
         value = f"{trials}, perhaps as intended"
     else:

@@ -32,7 +32,9 @@ from chaosctl.support.text import align_left, align_right, text_width, truncate,
 ROWS, COLUMNS = 24, 80
 """The size of a standard terminal. A wider one gets the same screen, so that it can be pasted anywhere."""
 
-MAX_ANSWER_LINES = 3
+ANSWER_LINES = 3
+"""An answer always gets this many. A longer one takes the rows that the other blocks leave."""
+
 MAX_NOTE_LINES = 3
 
 INDENT = "  "
@@ -60,7 +62,6 @@ def screen_lines(screen: Screen, symbols: Symbols, *, is_whole: bool = False) ->
     name_width = _name_width(screen)
     text_lines = sys.maxsize if is_whole else 1
     blocks = [
-        [headline_text(screen.headline, symbols), *_answer_lines(screen.answer, symbols, is_whole=is_whole)],
         list(_gate_lines(screen.gate, name_width, symbols, text_lines)),
         list(_strip_lines(screen.strip, name_width, symbols)) if screen.strip else [],
         list(_trend_lines(screen.trends, name_width, symbols)) if screen.trends else [],
@@ -68,8 +69,11 @@ def screen_lines(screen: Screen, symbols: Symbols, *, is_whole: bool = False) ->
         list(_step_lines(screen.steps, symbols, text_lines)),
         list(_last_lines(screen, symbols, is_whole=is_whole)),
     ]
-    lines, *later_blocks = filter(None, blocks)
-    spare_rows = len(later_blocks) if is_whole else ROWS - sum(map(len, blocks))
+    later_blocks = list(filter(None, blocks))
+    free_rows = sys.maxsize if is_whole else ROWS - 1 - sum(map(len, blocks))
+    answer = _answer_lines(screen.answer, symbols, limit=max(ANSWER_LINES, free_rows))
+    lines = [headline_text(screen.headline, symbols), *answer]
+    spare_rows = free_rows - len(answer)
     for number, block in enumerate(later_blocks):
         if number < spare_rows:
             lines.append(Text())
@@ -109,16 +113,15 @@ def _signed(result: Verdict | None, text: str, symbols: Symbols) -> Text:
     return Text(f"{symbols.verdicts[result] if result else '!'} {text}", STYLES[result])
 
 
-def _answer_lines(answer: str, symbols: Symbols, *, is_whole: bool) -> list[Text]:
+def _answer_lines(answer: str, symbols: Symbols, limit: int) -> list[Text]:
     """Begin each sentence on a new line, unless both fit on one, or that would take too many lines."""
-    limit = sys.maxsize if is_whole else MAX_ANSWER_LINES
     width = COLUMNS - len(INDENT)
     answer = re.sub(r"(?<=\d) of (?=\d)", "\N{NO-BREAK SPACE}of\N{NO-BREAK SPACE}", answer)
     lines = _wrap(answer, width, symbols, limit)
     by_sentence = []
     for sentence in re.split(r"(?<=\.) ", answer):
         by_sentence += _wrap(sentence, width, symbols, limit)
-    if len(lines) > 1 and len(by_sentence) <= MAX_ANSWER_LINES:
+    if len(lines) > 1 and len(by_sentence) <= ANSWER_LINES:
         lines = by_sentence
     return [Text(INDENT + line) for line in lines]
 

@@ -67,6 +67,12 @@ def test_any_text_leaves_the_blocks_in_their_order_within_24_lines_of_80_columns
     assert all(text_width(line) <= 80 and line.isprintable() for line in shown.splitlines()), shown
 
 
+def test_an_answer_is_whole_while_the_screen_has_room():
+    answer = " ".join(f"word{number}" for number in range(100))
+    shown = screen_text(Screen(headline=Headline(Verdict.FAIL, "FAIL", "name"), answer=answer))
+    assert answer in " ".join(shown.split())
+
+
 def test_wide_characters_do_not_shift_a_row_of_the_strip():
     lines = screen_text(screen_with("脑裂" * 20, name="脑裂")).splitlines()
     assert len({text_width(line) for line in lines if line.endswith(("━", "█"))}) == 1
