@@ -22,7 +22,7 @@ from chaosctl.recording.files.stored_run import RunOutline, read_outline, requir
 from chaosctl.recording.files.verdict_document import ThresholdResult, VerdictDocument
 from chaosctl.reports.searches.search_result import search_result_file
 from chaosctl.reports.wording.formatting import join_nonempty
-from chaosctl.reports.wording.threshold_text import scope_text
+from chaosctl.reports.wording.threshold_text import limits_on, scope_text
 from chaosctl.support import garbage_collector
 from chaosctl.support.errors import BadInput, ExitCode
 
@@ -227,8 +227,8 @@ def _series_of(runs: Sequence[PastRun]) -> Iterator[MetricSeries]:
                 readings.append(_reading(_find(metrics, newest[0]) if newest else metrics.find(metric)))
         described = [metrics[metric] for metrics in metrics_by_run if metrics and metric in metrics]
         if described and any(readings):
-            limits = [limit for each in newest for limit in (each.min, each.max) if limit is not None]
-            yield MetricSeries(name, metric, described[-1].unit, described[-1].better == "higher", limits, readings)
+            unit, better = described[-1].unit, described[-1].better
+            yield MetricSeries(name, metric, unit, better == "higher", limits_on(metric, newest), readings)
 
 
 def _thresholds_by_name(run: PastRun) -> dict[str, list[ThresholdResult]]:

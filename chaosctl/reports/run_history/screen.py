@@ -12,6 +12,7 @@ downtime         ▄▄▄▄████████   0.34–0.40 s 0.71–0.7
 """
 
 import math
+from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from itertools import accumulate, takewhile
@@ -176,7 +177,9 @@ def _trend_point(reading: RunValue, series: MetricSeries) -> TrendPoint:
 
 def _change_lines(runs: Sequence[PastRun], rows: Sequence[TrendRow]) -> dict[int, list[StepLine]]:
     """Return the lines of each run that has a new commit or edits, by its position."""
-    shifts = [(row, _largest_shift(row)) for row in rows]
+    shifted_rows = defaultdict(list)
+    for row in rows:
+        shifted_rows[_largest_shift(row)].append(row)
     has_own_runs = any(run.origin for run in runs)
     has_commits = any(run.version_of("commit") for run in runs)
     lines = {}
@@ -185,12 +188,13 @@ def _change_lines(runs: Sequence[PastRun], rows: Sequence[TrendRow]) -> dict[int
         if has_own_runs and run.outline and not run.origin:
             texts = ["recorded by a search"]
         elif run.is_new_commit and not texts:
-            steps = [_step_text(row, position) for row, shift in shifts if shift == position]
+            steps = [_step_text(row, position) for row in shifted_rows[position]]
             texts = [join_nonempty("; ", "new commit", _verdict_step_text(runs, position), *steps)]
-        commit = run.version_of("commit")[:COMMIT_DIGITS] or "-"
-        when = printable(f"{_day(run)}  {commit:{COMMIT_DIGITS}}") if has_commits else _day(run)
+        when = _day(run)
+        if has_commits:
+            when += f"  {run.version_of('commit')[:COMMIT_DIGITS] or '-':{COMMIT_DIGITS}}"
         if texts:
-            lines[position] = [StepLine(when, printable(text)) for text in texts]
+            lines[position] = [StepLine(printable(when), printable(text)) for text in texts]
     return lines
 
 

@@ -42,10 +42,8 @@ def trend_lines(
     headings = line("", Text(heading), ("first", "now"))
     headings.stylize("dim")
     yield headings
-    results = [min((run.result for run in group), key=WORST_FIRST.index) for group in groups]
-    signs = [(symbols.verdicts[result] if result else "!", styles[result]) for result in results]
-    yield line("verdict", Text.assemble(*signs))
-    if any(run.is_edited or run.is_new_commit for run in trends.runs):
+    yield line("verdict", Text.assemble(*(_verdict_sign(group, symbols, styles) for group in groups)))
+    if _change_mark(trends.runs, symbols) != symbols.idle:
         marks = Text("".join(_change_mark(group, symbols) for group in groups).ljust(cells_width), "dim")
         yield line("changed", marks + Text(f"{GAP}e: edit, c: commit", "dim"))
     for row, values in zip(trends.rows, ends, strict=True):
@@ -65,6 +63,11 @@ def _first_and_now(row: TrendRow, symbols: Symbols) -> tuple[str, str]:
 
 def _grouped(items: Sequence[T], size: int) -> list[Sequence[T]]:
     return [items[start : start + size] for start in range(0, len(items), size)]
+
+
+def _verdict_sign(runs: Sequence[TrendRun], symbols: Symbols, styles: dict[Verdict | None, str]) -> tuple[str, str]:
+    worst = min((run.result for run in runs), key=WORST_FIRST.index)
+    return symbols.verdicts[worst] if worst else "!", styles[worst]
 
 
 def _change_mark(runs: Sequence[TrendRun], symbols: Symbols) -> str:

@@ -1,6 +1,8 @@
 """The name of a threshold in every report, which is its condition, such as "availability >= 90% during faults"."""
 
 import re
+from collections.abc import Iterable
+from itertools import chain
 
 from chaosctl.experiment.model import SIDES
 from chaosctl.experiment.short_forms import THRESHOLD_SYNTAX
@@ -31,6 +33,12 @@ def missed_limit_text(threshold: ThresholdResult, unit: str) -> str:
     if threshold.max is None or (threshold.min is not None and (threshold.value or 0) <= threshold.min):
         return limit_text(threshold.min or 0, unit)
     return limit_text(threshold.max, unit)
+
+
+def limits_on(metric: str, thresholds: Iterable[ThresholdResult]) -> list[float]:
+    """Return the limits on a metric, which a rounded value must not seem to cross."""
+    pairs = [(threshold.min, threshold.max) for threshold in thresholds if threshold.metric == metric]
+    return [limit for limit in chain(*pairs) if limit is not None]
 
 
 def scope_text(threshold: ThresholdResult) -> str:
