@@ -44,7 +44,7 @@ from chaosctl.reports.searches.search_screen import (
     report_command,
 )
 from chaosctl.reports.wording.numbers import at_least_text, bounds_text, in_one_notation
-from chaosctl.reports.wording.threshold_text import missed_limit_text, threshold_text
+from chaosctl.reports.wording.threshold_text import limits_on, missed_limit_text, threshold_text
 from chaosctl.support.errors import ExitCode
 from chaosctl.support.text import printable, shell_argument
 
@@ -171,6 +171,8 @@ def gate_of_runs(document: SweepDocument) -> list[GateLine]:
     lines += [threshold_line(document, threshold) for threshold in document["thresholds"] if threshold["is_tried"]]
     if unknown := document["unknown"]:
         why = printable(first_clause(unknown[0]["why"]).removeprefix(f"{unknown[0]['cause']}: ").partition(": ")[0])
+        if _count(unknown) > 1:
+            why = f"such as: {why}"
         lines.append(GateLine(Verdict.UNKNOWN, f"{_runs_text(document, _count(unknown))} undecided", why))
     if passed := document["passed_checks"]:
         lines.append(GateLine(Verdict.PASS, counted(len(passed), "other check" if failed else "check"), "no violation"))
@@ -261,8 +263,7 @@ def _cell(document: SweepDocument, key: str, quantile: str) -> str:
 
 
 def _number(document: SweepDocument, metric: str, unit: str, bounds: list[float], *, is_open: bool) -> str:
-    thresholds = [each["worst"] for each in document["thresholds"] if each["worst"].metric == metric]
-    limits = [limit for each in thresholds for limit in (each.min, each.max) if limit is not None]
+    limits = limits_on(metric, (each["worst"] for each in document["thresholds"]))
     return at_least_text(bounds[0], unit, limits) if is_open else bounds_text(bounds, unit, limits)
 
 
@@ -289,8 +290,7 @@ def notes_on_runs(document: SweepDocument, *, show_all: bool) -> Iterator[NoteLi
     groups = (("Failed", document["groups"]), ("Error", _errors(document)), ("Unknown", document["unknown"]))
     for label, of_label in groups:
         for group in of_label:
-            which = group["fault"] or f"seed {listed([str(seed) for seed in group['seeds']])}"
-            yield NoteLine(label, printable(f"{which}: {group['why']} {group['run']}", limit=2000))
+            yield NoteLine(label, printable(_group_text(group), limit=2000))
     for threshold in document["thresholds"]:
         if threshold["seed"] is not None:
             yield NoteLine("Worst", f"seed {threshold['seed']} for {threshold_line(document, threshold).name}")
@@ -299,6 +299,18 @@ def notes_on_runs(document: SweepDocument, *, show_all: bool) -> Iterator[NoteLi
     work = f"Seeds from {document['first_seed']} took {document['wall_s']:,.0f} s"
     resumed = counted(document["earlier"], "resumed run")
     yield NoteLine("Work", f"{work}, with {resumed} and {counted(document['leader_changes'], 'leader change')}.")
+
+
+def _group_text(group: SeedGroup) -> str:
+    """Return the seeds of a group, and the reason of the first. The others have its cause, but not its numbers."""
+    seeds = [str(seed) for seed in group["seeds"]]
+    first = f'"{group["fault"]}"' if group["fault"] else f"seed {seeds[0]}"
+    example = f"With {first}: {group['why']} {group['run']}"
+    if group["count"] == 1:
+        return example
+    if group["fault"]:
+        return f"{group['count']:,} runs. {example}"
+    return f"Seeds {listed(seeds)}. {example}"
 
 
 def _notes_on_seeds(document: SweepDocument) -> Iterator[NoteLine]:
