@@ -14,7 +14,7 @@ from chaosctl.node.messages import RUNNER
 from chaosctl.recording.calls import Call
 from chaosctl.recording.recording import Recording, cached_per_recording
 from chaosctl.recording.records import NOT_SENT, EventRow, MessageRow, Operation
-from chaosctl.reports.sequence.arrows import is_accepted, with_fate_of
+from chaosctl.reports.sequence.arrows import IGNORED, accepted_replies, answer_step, with_fate_of
 from chaosctl.reports.sequence.excerpt.excerpt import Excerpt
 from chaosctl.reports.sequence.excerpt.logs import ExcerptLogs
 from chaosctl.reports.sequence.excerpt.scope import ExcerptScope, calls_by_row
@@ -66,22 +66,16 @@ class _Steps:
         self._notes = Notes(recording, Excerpt(scope, logs, calls={}, threads=set()))
 
         self._operation_by_exchange = _operations_by_exchange(logs)
-        self._request_by_operation: dict[int, TracedMessage] = {}
-        self._reply_by_operation: dict[int, TracedMessage] = {}
-        for message in logs.messages:
-            operation = operation_of(message.thread)
-            if operation is None:
-                continue
-            if message.sender in self._clients:
-                self._request_by_operation[operation] = message
-            if message.receiver in self._clients and message.delivered_ns is not None:
-                self._reply_by_operation[operation] = message
+        self._requests = {message.thread: message for message in logs.messages if message.sender in self._clients}
+        self._replies = accepted_replies(logs.messages, self._calls)
 
     def of(self, entry: Entry) -> Iterator[Step]:
         match entry:
+            case Operation(type="invoke") if entry.index in self._calls:
+                yield self._of_invocation(self._calls[entry.index])
             case Operation() if entry.index in self._calls:
                 call = self._calls[entry.index]
-                yield self._of_invocation(call) if entry.type == "invoke" else self._of_completion(entry, call)
+                yield answer_step(call, self._replies.get(call.invoked.index), CLIENT, answer_words(call))
             case TracedMessage() if self._is_drawn(entry):
                 yield self._of_message(entry)
             case Delivered(time_ns=time_ns, message=message, is_duplicate=is_duplicate) if self._is_drawn(message):
@@ -102,32 +96,13 @@ class _Steps:
         arrow = Arrow(
             time_ns=time_ns, senders=(CLIENT,), receivers=(call.node,), label=words, is_distinct=True, operation=index
         )
-        request = self._request_by_operation.get(index)
+        request = self._requests.get(index)
         return _with_fate(arrow, request) if request else arrow
-
-    def _of_completion(self, completion: Operation, call: Call) -> Step:
-        """Return the arrow of an answer, or a note if no answer came."""
-        index, words = call.invoked.index, answer_words(call)
-        reply = self._reply_by_operation.get(index)
-        if reply and is_accepted(reply, call):
-            sender, sent_ns = reply.sender, reply.row.time
-        elif completion.is_result:
-            sender, sent_ns = call.node, completion.time
-        else:
-            return Note(time_ns=completion.time, lifelines=(CLIENT,), text=words, operation=index)
-        return Arrow(
-            time_ns=sent_ns,
-            senders=(sender,),
-            receivers=(CLIENT,),
-            label=words,
-            is_answer=True,
-            is_distinct=True,
-            operation=index,
-        )
 
     def _is_drawn(self, message: TracedMessage) -> bool:
         row = message.row
-        is_of_operation = row.process in self._clients or (row.dest in self._clients and not message.lost_because)
+        is_unused = message.lost_because or message.is_ignored
+        is_of_operation = row.process in self._clients or (row.dest in self._clients and not is_unused)
         return row.process != row.dest and not is_of_operation
 
     def _of_message(self, message: TracedMessage) -> Arrow:
@@ -186,9 +161,11 @@ def _operations_by_exchange(logs: ExcerptLogs) -> dict[tuple[int, int], int]:
 
 
 def _with_fate(arrow: Arrow, message: TracedMessage) -> Arrow:
-    """Return the arrow with what became of its message: it was lost, is still on its way, or has arrived."""
-    is_in_flight = message.delivered_ns is None and not message.lost_because  # The rows end first.
-    return replace(with_fate_of(message, arrow), remark="in flight" if is_in_flight else "")
+    """Return the arrow with what became of its message: it was lost or ignored, is on its way, or has arrived."""
+    arrow = with_fate_of(message, arrow)
+    if message.delivered_ns is None and not message.lost_because:
+        return replace(arrow, remark=IGNORED if message.is_ignored else "in flight")  # The rows may end first.
+    return arrow
 
 
 @cached_per_recording

@@ -19,7 +19,7 @@ import re
 from bisect import bisect_left
 from collections.abc import Iterator, Sequence
 from enum import IntEnum, auto
-from itertools import pairwise
+from itertools import pairwise, product
 from operator import attrgetter, itemgetter
 from typing import NamedTuple
 
@@ -164,9 +164,14 @@ def _timed_pieces(recording: Recording, check: CheckResult, diagram: Diagram) ->
 
 
 def _response_times_ns(diagram: Diagram) -> dict[int | None, int]:
-    """Return when the diagram draws the response to each operation of the evidence."""
-    arrows = [step for step in diagram.steps if isinstance(step, Arrow)]
-    return {arrow.operation: arrow.time_ns for arrow in arrows if arrow.is_answer and arrow.is_evidence}
+    """Return when each response of the evidence was sent, if its node crashed before it arrived."""
+    responses = [step for step in diagram.steps if isinstance(step, Arrow) and step.is_answer and step.is_evidence]
+    crashes = [fault.row for fault in diagram.faults if fault.row.is_crash_start]
+    sent_ns = {}
+    for response, crash in product(responses, crashes):
+        if response.senders[0] in crash.targets and response.time_ns <= crash.time <= response.arrived_ns:
+            sent_ns[response.operation] = response.time_ns
+    return sent_ns
 
 
 def _findings(check: CheckResult) -> list[_Moment]:

@@ -216,10 +216,8 @@ def _steps_of(recording: Recording, excerpt: Excerpt, far_side: Sequence[str]) -
         match entry:
             case Operation() if entry.index in unplaced:
                 yield unplaced.pop(entry.index)
-            case TracedMessage() if (completion := arrows.answer_before_crash(entry)) and completion.index in unplaced:
-                # Draw the answer where it was sent. At its arrival, it would seem to come from a node that is down.
-                answer = unplaced.pop(completion.index).step
-                yield DrawnStep(completion, replace(answer, time_ns=entry.row.time))
+            case TracedMessage() if (completion := arrows.completion_by(entry)) and completion.index in unplaced:
+                yield unplaced.pop(completion.index)
             case TracedMessage() if entry.sender == entry.receiver:
                 yield from _showing(entry, notes.of_local_message(entry))
             case TracedMessage():

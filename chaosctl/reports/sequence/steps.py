@@ -190,7 +190,7 @@ def _add_step(rows: list[Step], step: Step, within_ns: int) -> None:
             acted_ns = tuple((name, step.time_ns) for name in actors_of(step))
             rows[position] = replace(joined, joined_ns=row.joined_ns + acted_ns)
             return
-        if _may_have_caused(row, step):
+        if _may_have_caused(row, step) or _is_earlier_step_of_receiver(row, step):
             break
     rows.append(step)
 
@@ -202,6 +202,11 @@ def _may_have_caused(row: Step, step: Step) -> bool:
     concerned = row.senders if isinstance(row, Arrow) and row.arrived_ns > step.time_ns else row.lifelines
     concerns_everyone = changes_situation(row) or not actors  # A note without lifelines is about the whole system.
     return concerns_everyone or not set(actors).isdisjoint(concerned)
+
+
+def _is_earlier_step_of_receiver(row: Step, step: Step) -> bool:
+    """Return whether a node acted before a message to it was sent. Above that row, the message would seem its cause."""
+    return row.time_ns < step.time_ns and not set(actors_of(row)).isdisjoint(step.lifelines)
 
 
 def _joined(row: Step, step: Step) -> Step | None:

@@ -32,6 +32,7 @@ from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.files.verdict_document import CheckResult
 from chaosctl.recording.recording import Recording
 from chaosctl.recording.records import NO_REPLY_ERRORS, Operation
+from chaosctl.reports.sequence.arrows import IGNORED
 from chaosctl.reports.sequence.excerpt.excerpt import Excerpt
 from chaosctl.reports.sequence.excerpt.followed import calls_behind_reads
 from chaosctl.reports.sequence.excerpt.logs import ExcerptLogs
@@ -271,10 +272,10 @@ class TraceSteps:
 
     def _remark_on(self, message: TracedMessage) -> str:
         remarks = []
-        if message.is_late or message in self._overtaken:
+        if message.is_late or message.arrives_after_response or message in self._overtaken:
             remarks.append(f"arrives {time_text(message.delivered_ns or 0)}")
         elif message.delivered_ns is None and not message.lost_because:
-            remarks.append("never arrives")
+            remarks.append(IGNORED if message.is_ignored else "never arrives")
         elif (response := self._responses.get(message)) and not _has_arguments(response):
             remarks.append(printable(response.name))
         if message in self._repeated and not message.is_periodic:

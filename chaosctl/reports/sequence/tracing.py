@@ -128,6 +128,7 @@ class _Tracker:
         # These two find the action that a task continues: its own last one, or else 4 for 5 (`_previous_action`).
         self._last_action_by_wake: dict[_Wake, Action] = {}
         self._last_seen_by_node_and_thread: dict[tuple[str, Thread], Action] = {}  # What the node did or received.
+        self._responded_ns_by_node_and_thread: dict[tuple[str, Thread], int] = {}
         # Serves only to guess the cause if the program records none.
         self._last_delivery_by_node: dict[str, Delivered] = {}
 
@@ -176,6 +177,8 @@ class _Tracker:
         round_.messages.append(message)
         if request:
             self._ballot_sources.link(message, request)
+        if thread is not None and self._threads.is_client(row.dest):
+            self._responded_ns_by_node_and_thread[node, thread] = row.time
         self._messages[row.id] = message
         self._requests[row.src or node, row.msg_id] = message
         self._last_message_by_content[content] = message
@@ -188,13 +191,17 @@ class _Tracker:
         if message is None:
             return None
         message.faults.update(row.faults)
-        if row.status == "dropped":  # A duplicated message is lost only if none of its copies arrives.
-            message.lost_because = "" if message.delivered_ns is not None else row.why
+        is_duplicate = message.delivered_ns is not None
+        if row.status == "dropped":
+            if not is_duplicate:  # A duplicated message is lost only if none of its copies arrives.
+                message.is_ignored |= row.why == "late"
+                message.lost_because = "" if message.is_ignored else row.why
             return None
         message.lost_because = ""
-        is_duplicate = message.delivered_ns is not None
         if not is_duplicate:
             message.delivered_ns = row.time
+            responded_ns = self._responded_ns_by_node_and_thread.get((message.receiver, message.thread), row.time)
+            message.arrives_after_response = message.row.time <= responded_ns < row.time
         self._last_seen_by_node_and_thread[message.receiver, message.thread] = message
         delivery = self._last_delivery_by_node[message.receiver] = Delivered(row.time, message, is_duplicate)
         return delivery

@@ -131,6 +131,8 @@ class _Formatter:
         is_obvious = dest in self._clients or (is_between_services and not row.faults)
         if row.status == "delivered" and is_obvious:
             return None
+        if row.why == "late":
+            return _TranscriptLine(dest, "ignored", name + self._cause(row))
         return _TranscriptLine(dest, "lost" if row.status == "dropped" else row.status, name + self._cause(row))
 
     def _cause(self, row: MessageRow) -> str:
