@@ -181,7 +181,7 @@ def test_a_correct_system_passes_everything_and_its_twin_fails_each_check_of_los
     correct = history.play()
     expected = dict.fromkeys(checks, "pass")
     if history.has_unseen_delivery:
-        expected |= {"total-queue": "unknown", "fifo-queue": "unknown"}
+        expected |= dict.fromkeys(checks_of_loss, "unknown")
     assert verdicts(correct, checks) == expected
     assert anomaly_metrics(correct) == dict.fromkeys(metrics, 0)
 

@@ -115,3 +115,13 @@ def test_a_queue_that_fails_says_how_many_messages_it_lost():
 )
 def test_only_a_known_failure_shows_that_the_queue_is_empty(f, outcome, value, verdict):
     assert parse_queue_history("+1 +2 -1").then(f, outcome, value=value).check("total-queue").result == verdict
+
+
+@pytest.mark.parametrize(
+    ("text", "verdict"),
+    [("+1 +2 -1 -2", "pass"), ("+1 +2 -1 -? -2", "pass"), ("+1 +2 -1 -?", "unknown"), ("+1 +2 +3 -1 -?", "fail")],
+)
+def test_durability_agrees_with_total_queue_and_no_setting_brings_a_message_back(text, verdict):
+    run = parse_queue_history(text, workload="queue").then("dequeue", result=None, final=True)
+    results = [run.check("total-queue"), run.check("durability")]
+    assert [(result.result, result.settings) for result in results] == [(verdict, ())] * 2
