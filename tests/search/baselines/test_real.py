@@ -285,6 +285,16 @@ def test_noisy_runs_of_a_busy_machine_are_not_saved(chaosctl, monkeypatch):
     assert not Path("one.baseline.json").exists()
 
 
+@pytest.mark.thorough
+def test_the_screen_of_run_says_why_a_slower_machine_cannot_be_compared(chaosctl, monkeypatch):
+    chaosctl("--save-baseline", [SAME] * RUN_COUNT, exit_code=0)
+    monkeypatch.setattr("chaosctl.cli.baselines.measure_speed", lambda: CpuSpeed(10, 2, 0.5))
+    output = chaosctl("--baseline", [SLOWER] * RUN_COUNT, exit_code=4)
+    reason = latest_run().baseline.why_unknown
+    assert "machine" in reason
+    assert reason in unwrapped(output)
+
+
 def test_an_outlier_in_the_first_run_costs_only_two_more_runs():
     random = Random(1)
     usual, slow = Service(jitter_s=0).runs(random), Service(timer_s=2).runs(random)
