@@ -34,6 +34,7 @@ from chaosctl.runner.run import run_in_simulation
 from chaosctl.support import garbage_collector
 from chaosctl.support.errors import ExitCode
 from chaosctl.support.user_code import UserCode
+from tests import machine
 
 pytest_plugins = ["pytester", "tests.budget", "tests.levels", "tests.resume"]
 
@@ -148,6 +149,7 @@ def _spread_evenly(items: list[pytest.Item]) -> None:
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:
+    machine.start_measuring()
     if sys.platform != "linux" and item.get_closest_marker("linux"):
         pytest.skip("needs Linux")
 
@@ -166,10 +168,14 @@ _disturbances: list[str] = []
 
 
 def skip_at_end(disturbance: str) -> bool:
-    """Return whether a run was disturbed. If so, its test cannot pass: it is skipped, unless the rest of it fails."""
-    if disturbance:
+    """Return whether a run was disturbed. If so, its test cannot pass: it is skipped, unless the rest of it fails.
+
+    chaosctl's word for that is not enough. Our own measurement of the machine must agree.
+    """
+    is_disturbed = bool(disturbance) and machine.was_busy()
+    if is_disturbed:
         _disturbances.append(disturbance)
-    return bool(disturbance)
+    return is_disturbed
 
 
 def is_undecided(command: str, exit_code: int, output: str) -> bool:

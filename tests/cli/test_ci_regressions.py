@@ -10,6 +10,7 @@ import pytest
 from typer.testing import CliRunner
 
 from chaosctl.cli.app import app
+from tests import machine
 
 pytestmark = [pytest.mark.conformance, pytest.mark.processes, pytest.mark.linux, pytest.mark.timeout(1200)]
 
@@ -52,8 +53,11 @@ def run_job(project, option):
     command = [sys.executable, "-m", "chaosctl", "run", option, "chaos"]
     job = subprocess.run(command, cwd=project, capture_output=True, text=True, check=False)
     output = job.stdout + job.stderr
-    if job.returncode == 4 and re.search(r"machine\s+was|idle\s+machine|cannot be injected", output):
-        pytest.skip(output)
+    if job.returncode == 4 and "The power cut cannot be injected" in output:
+        pytest.skip("this machine cannot cut the power of a disk")
+    if job.returncode == 4 and re.search(r"machine\s+was|idle\s+machine", output):
+        assert machine.was_busy(), f"chaosctl blames a machine that was idle.\n{output}"
+        pytest.skip("the machine was busy")
     return job.returncode, output
 
 

@@ -24,6 +24,7 @@ from chaosctl.play import server
 from chaosctl.play.game import Game
 from chaosctl.play.simulated import Simulated
 from chaosctl.support.errors import BadInput
+from tests import machine
 from tests.play.player import EXAMPLES, playing, wait_for
 from tests.runner.runtimes.leftovers import MARK_VARIABLE, marked_processes, wait_for_leftovers
 
@@ -77,7 +78,7 @@ def test_ctrl_c_heals_judges_and_saves_a_game_on_processes(monkeypatch):
         wait_for(lambda: player.picture()["nodes"][0]["status"] == "down")
         player.process.send_signal(signal.SIGINT)
         code, report = player.result()
-    assert code in (0, 4), report  # A busy machine may disturb it.
+    assert code == 0 or (code == 4 and machine.was_busy()), report
     assert "did not start" not in report
     for file in ("two-phase-commit-played.toml", "results/two-phase-commit-played/latest/experiment.toml"):
         assert [fault["name"] for fault in tomllib.loads(Path(file).read_text())["faults"]] == ["crash-n1"]
@@ -149,7 +150,7 @@ def test_a_threshold_of_a_service_is_judged_once_a_move_gives_it_a_fault():
         assert not player.post("move", action="crash", nodes=[leader])
         player.post("finish")
         code, report = player.result()
-    assert code in (1, 4)  # A busy machine leaves it undecided.
+    assert code == 1 or (code == 4 and machine.was_busy()), report
     assert re.search(r"[✗?] failover-time <= 0.001s +≥? ?\d", report), report
 
 

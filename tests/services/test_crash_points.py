@@ -27,6 +27,7 @@ from chaosctl.services.crash_points.points import CrashCase, CrashPoint
 from chaosctl.services.experiment.step import steps_of
 from chaosctl.services.process.call_filter import can_filter
 from chaosctl.support.errors import BadInput
+from tests import machine
 from tests.conftest import HANG_TIMEOUT_S
 from tests.reports.printed import latest_run
 from tests.waiting import wait_until
@@ -153,7 +154,7 @@ def test_the_sole_copy_leaves_a_majority_up_while_clients_write_and_while_they_r
     overrides = settings(crash("write *:post", ", sole_copy = true", target="n3"))
     plan = load_plan(EXAMPLES / "kvd/majority.toml", seed=1, overrides=overrides, simulate=False)
     run = run_one(plan, tmp_path, simulate=False)
-    if run.verdict.is_unknown_by_machine:
+    if run.verdict.is_unknown_by_machine and machine.was_busy():
         pytest.skip(run.verdict.disturbance)
     rows = [row for row in run.recording.faults if row.phase != "armed"]
     order = ["applied n1", "applied n3", "applied n2", "healed n1", "healed n3", "healed n2"]

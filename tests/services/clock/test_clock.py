@@ -14,6 +14,7 @@ from chaosctl.runner.planning import load_plan
 from chaosctl.services.clock.vdso import can_patch
 from chaosctl.support.errors import MissingRequirement
 from chaosctl.support.units import NS_PER_S
+from tests import machine
 
 pytestmark = [pytest.mark.processes, pytest.mark.skipif(not can_patch(), reason="needs Linux on x86-64")]
 
@@ -57,6 +58,7 @@ def test_a_step_reaches_children_and_restarts_and_counts_only_at_a_running_node(
         f'name = "paused", {CLOCK}, target = "n1", at = "1.5s", duration = "500ms"',
     )
     if downtimes_of(finished.recording)["n2"][-1].ready_ns > 4 * NS_PER_S:
+        assert machine.was_busy()
         pytest.skip("the machine was too busy to restart n2 during the fault")
     stepped = offsets_seen("n2")
     assert stepped.pop("start") == [0, OFFSET_S]
