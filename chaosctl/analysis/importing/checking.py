@@ -61,7 +61,7 @@ def check_history(path: Path, options: HistoryOptions) -> CheckedHistory:
         results = {name: _run_check(name, history) for name in options.checks}
     else:
         results = _run_default_checks(history)
-    if imported.times_contradict_rows:
+    if imported.sorted_by_time is not None:
         history, results = _in_time_order(history, results, path, imported, options)
 
     return CheckedHistory(

@@ -64,10 +64,8 @@ class ImportedHistory:
     """Whether the rows of the file have times. Without times, only the order of the rows means something."""
     notes: list[str] = field(default_factory=list)
     """Sentences that tell the user what the import had to assume."""
-    times_contradict_rows: bool = False
-    """Whether the times of the rows give another order than the file does."""
-    sorted_by_time: list[Operation] = field(default_factory=list)
-    """The operations in that other order, if they are a valid history in it."""
+    sorted_by_time: list[Operation] | None = None
+    """If the times contradict the order of the rows: the operations by time, or none if those are no valid history."""
 
 
 def import_history(path: Path) -> ImportedHistory:
@@ -130,7 +128,6 @@ def _import_rows(format_name: str, file: "_HistoryFile", parsed: Iterable[RawRow
     initial = "" if is_porcupine else None
     imported = ImportedHistory(format_name, recording, initial=initial, has_times=built.has_times, notes=built.notes)
     if early := first_row_out_of_time(rows):
-        imported.times_contradict_rows = True
         imported.sorted_by_time = operations_by_time(rows)
         imported.notes.append(
             f"The times contradict the order of the rows, first in line {early.line}. A verdict must hold in both, "

@@ -14,22 +14,15 @@ from chaosctl.node.messages import RUNNER
 from chaosctl.recording.calls import Call
 from chaosctl.recording.recording import Recording, cached_per_recording
 from chaosctl.recording.records import NOT_SENT, EventRow, MessageRow, Operation
-from chaosctl.reports.sequence.arrows import IGNORED, accepted_replies, answer_step, with_fate_of
+from chaosctl.reports.sequence.arrows import IGNORED, accepted_replies, answer_step, message_arrow, with_fate_of
 from chaosctl.reports.sequence.excerpt.excerpt import Excerpt
 from chaosctl.reports.sequence.excerpt.logs import ExcerptLogs
 from chaosctl.reports.sequence.excerpt.scope import ExcerptScope, calls_by_row
-from chaosctl.reports.sequence.notes import Notes, event_kind, is_notable
+from chaosctl.reports.sequence.notes import Notes, event_note, is_notable
 from chaosctl.reports.sequence.steps import Arrow, Note, Step
-from chaosctl.reports.sequence.threads import (
-    Delivered,
-    Emitted,
-    Entry,
-    TracedMessage,
-    operation_of,
-    work_id,
-)
+from chaosctl.reports.sequence.threads import Delivered, Emitted, Entry, TracedMessage, operation_of
 from chaosctl.reports.sequence.tracing import entries_between
-from chaosctl.reports.sequence.words import answer_words, event_words, sent_words, words_for
+from chaosctl.reports.sequence.words import answer_words, sent_words, words_for
 from chaosctl.reports.wording.record_ids import call_with_id
 from chaosctl.support.units import END_OF_TIME
 
@@ -106,42 +99,23 @@ class _Steps:
         return row.process != row.dest and not is_of_operation
 
     def _of_message(self, message: TracedMessage) -> Arrow:
-        row = message.row
-        receiver = CLIENT if row.dest in self._clients else row.dest
-        is_of_application = row.connection > 0  # Only the connections of an application have numbers.
-        caption: str | None
-        if is_of_application:
+        row, thread = message.row, message.thread
+        arrow = message_arrow(message, self._info)
+        if row.dest in self._clients:
+            arrow = replace(arrow, receivers=(CLIENT,))
+        if row.connection > 0:  # Only the connections of an application have numbers.
             thread = self._operation_by_exchange.get((row.connection, row.exchange))
-            caption = row.type
-        else:
-            thread = message.thread
-            caption = self._info.vocabulary.message_captions.get(row.type)
-        arrow = Arrow(
-            time_ns=row.time,
-            senders=(row.process,),
-            receivers=(receiver,),
-            label=words_for(row.type, message.fields, caption),
-            is_answer=row.is_answer or row.in_reply_to is not None,
-            is_periodic=message.is_periodic and thread is None,
-            operation=operation_of(thread),
-            transaction=work_id(self._info, message.fields),
-        )
+            arrow = replace(arrow, label=words_for(row.type, message.fields, caption=row.type))
+        arrow = replace(arrow, is_periodic=message.is_periodic and thread is None, operation=operation_of(thread))
         return _with_fate(arrow, message)
 
     def _of_event(self, event: Emitted) -> Iterator[Note]:
-        row, info = event.row, self._info
-        kind = event_kind(row, info)
+        row = event.row
         if row.role == RUNNER:
             yield from self._notes.of_event(event)
-        elif is_notable(row, info) or change_in(row):
-            yield Note(
-                time_ns=row.time,
-                lifelines=(row.node,),
-                text=event_words(row, info),
-                kind=kind,
-                operation=operation_of(event.thread) if kind == "event" else None,
-                transaction=work_id(info, row.fields),
-            )
+        elif is_notable(row, self._info) or change_in(row):
+            note = event_note(row, self._info)
+            yield replace(note, operation=operation_of(event.thread)) if note.kind == "event" else note
 
 
 def _operations_by_exchange(logs: ExcerptLogs) -> dict[tuple[int, int], int]:

@@ -9,6 +9,7 @@ The excerpt is the part of the run that the diagram shows (excerpt/). Each note 
 whether it keeps its row if room is short.
 """
 
+import dataclasses
 from collections import Counter
 from collections.abc import Iterator, Sequence
 
@@ -75,16 +76,10 @@ class Notes:
                 text = self._own_exits[row.node, row.time].own_exit_phrase
                 yield Note(time_ns=row.time, lifelines=(row.node,), text=text, kind="fault", rank=StepRank.ESSENTIAL)
         elif (rank := self._event_rank(event)) is not None:
-            yield Note(
-                time_ns=row.time,
-                lifelines=(row.node,),
-                text=self._event_text(event),
-                kind=event_kind(row, self._info),
-                is_evidence=row.id in self._excerpt.scope.evidence.event_ids,
-                rank=rank,
-                topic=event.name,
-                transaction=work_id(self._info, row.fields),
-            )
+            is_evidence = row.id in self._excerpt.scope.evidence.event_ids
+            note = event_note(row, self._info)
+            text = f"{note.text} (again)" if self._repeats_cited_event(event) else note.text
+            yield dataclasses.replace(note, text=text, is_evidence=is_evidence, rank=rank)
 
     def of_local_message(self, message: TracedMessage) -> Iterator[Note]:
         """Yield a note for a message between two roles of one node, which gets no arrow, if a check cites it."""
@@ -95,15 +90,11 @@ class Notes:
             words = words_for(message.name, message.fields, self._info.vocabulary.message_captions.get(message.name))
             yield Note(time_ns=message.row.time, lifelines=(message.sender,), text=f"to itself: {words}")
 
-    def _event_text(self, event: Emitted) -> str:
-        """Return the words of an event, with "again" if the check cites an equal earlier event of its node."""
-        words = event_words(event.row, self._info)
+    def _repeats_cited_event(self, event: Emitted) -> bool:
+        """Return whether the check cites this event, and an equal earlier one of its node."""
         cited = self._excerpt.logs.cited_actions
         earlier = cited[: cited.index(event)] if event in cited else []
-        is_repeat = any(
-            (each.node, each.name, each.fields) == (event.node, event.name, event.fields) for each in earlier
-        )
-        return f"{words} (again)" if is_repeat else words
+        return any((each.node, each.name, each.fields) == (event.node, event.name, event.fields) for each in earlier)
 
     def _start_note(self, row: FaultRow, fault: FaultPeriod, rank: StepRank) -> Note:
         style = row.fault.lifeline_notes
@@ -159,6 +150,12 @@ class Notes:
             return None
         is_rare = self._event_counts[event.name] <= len(self._info.nodes)  # About once per node, or less.
         return StepRank.CLUE if is_rare else StepRank.STEP
+
+
+def event_note(row: EventRow, info: RunInfo) -> Note:
+    """Return the note of a node's event."""
+    text, kind, transaction = event_words(row, info), event_kind(row, info), work_id(info, row.fields)
+    return Note(time_ns=row.time, lifelines=(row.node,), text=text, kind=kind, topic=row.event, transaction=transaction)
 
 
 def event_kind(row: EventRow, info: RunInfo) -> NoteKind:
