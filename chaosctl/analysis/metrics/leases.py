@@ -19,7 +19,7 @@ class LeaseOverrun(Metric):
     """The longest time for which a lock was still refused after its lease had ended.
 
     It runs from one `lease` after the response that granted the lock, until the last refused acquire was sent. A
-    refusal does not count if a concurrent acquire or one without a response explains it, so an overrun that is
+    refusal does not count if a concurrent acquire or one without a response explains it. So an overrun that is
     over within `workload.timeout` of a recovery may not show.
 
     Some services, such as etcd, renew their leases at a failover by design. So `free-lock-granted` fails only a lock

@@ -83,7 +83,7 @@ def _gate(exploration: ApplicationExploration) -> Iterator[GateLine]:
         yield GateLine(None, "accepted", counted(len(exploration.accepted), "finding"))
     if not findings:
         more = len(exploration.not_tested) - 1  # The last note is the same for every search.
-        yield GateLine(None, "not tested", f"{NEVER_TESTED} and {more} more" if more else NEVER_TESTED)
+        yield GateLine(None, "untested", f"{NEVER_TESTED} and {more} more" if more else NEVER_TESTED)
 
 
 def _not_compared(exploration: ApplicationExploration) -> Iterator[NoteLine]:
