@@ -174,8 +174,7 @@ def test_the_size_of_a_shrunk_run_is_the_number_of_requests_that_its_screen_coun
 def test_each_arrow_was_sent_with_its_numbers_and_in_that_order(shipped):
     run = as_shrunk(shipped)
     trace = trace_of(run)
-    if trace is None:
-        pytest.skip("the run has no failed check, or is too long")
+    assert trace is not None, "each of these experiments is short, and fails a check"
     assert sum(isinstance(step, Arrow) for step in trace.steps) <= 2 * MAX_ROWS + 1
     times_ns = [step.time_ns for step in trace.steps]
     assert times_ns == sorted(times_ns)

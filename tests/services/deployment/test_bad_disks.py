@@ -183,7 +183,7 @@ def test_losing_an_empty_disk_gives_no_pass(how, waits_for_recovery):
     assert verdict.verdict == "unknown"
     no_loss = 'Fault "crash" could lose no data'
     assert any(reason.startswith(no_loss) for reason in verdict.reasons), verdict.reasons
-    assert verdict.why.startswith(no_loss) or verdict.disturbance, verdict.why
+    assert verdict.why.startswith(no_loss), verdict.why
 
 
 @pytest.mark.rows(quick=2)
