@@ -23,12 +23,11 @@ from typing import Any
 import msgspec
 from write_findings import FINDINGS, ROOT, repeat_all, write
 
-from chaosctl.analysis.findings.blame import action_behind
+from chaosctl.analysis.findings.blame import action_behind, blame_of
 from chaosctl.experiment.suggestions import unknown_name_text
 from chaosctl.faults.node_faults import Operator
 from chaosctl.recording.files.stored_run import StoredRun, read_run
 from chaosctl.reports.details.anomalies import failed_checks
-from chaosctl.reports.details.blame import blame_of
 from chaosctl.services.process.programs import find_program, program_version
 from chaosctl.support.errors import ExitCode
 from chaosctl.support.text import safe_name
@@ -169,7 +168,7 @@ def descriptions(finding: Finding, report: dict[str, Any]) -> Iterator[str]:
 def _names_of_blamed_faults(run: StoredRun) -> Iterator[str]:
     """Yield the name, the point and the action of each fault that a run blames for its failure."""
     blame = blame_of(run)
-    for fault in (*blame.causes, *blame.earlier):
+    for fault in (*blame.causes, *blame.suspects):
         yield from (fault.row.name, fault.row.point)
         action = action_behind(fault, run.recording)
         if action and isinstance(action.fault, Operator):

@@ -2,7 +2,7 @@
 
 A simulation is deterministic, so we repeat it with the same seed: first without any fault, and then without one fault
 at a time. These *control runs* stay in memory. Only their results are saved, in controls.json, so that a report is
-still a function of the run's folder (`reports/details/blame.py`).
+still a function of the run's folder (`analysis/findings/blame.py`).
 """
 
 from collections.abc import Collection, Iterator, Sequence

@@ -25,6 +25,7 @@ from pathlib import Path
 from time import monotonic
 
 from chaosctl.analysis.facts.phases import Phases
+from chaosctl.analysis.findings.blame import blame_of
 from chaosctl.experiment.fault_table import FaultTable, fault_names
 from chaosctl.experiment.guarantees import why_loss_is_allowed
 from chaosctl.experiment.load import DRAWN_FAULTS
@@ -37,7 +38,6 @@ from chaosctl.recording.event_types.runner import NotTried, StepEnded
 from chaosctl.recording.events import events_of
 from chaosctl.recording.files.folder import REPRODUCTION_FILE, write_text
 from chaosctl.recording.files.stored_run import read_run
-from chaosctl.reports.details.blame import blame_of
 from chaosctl.reports.details.limits import not_tried, untested_notes
 from chaosctl.reports.timeline.steps import ineffective_faults
 from chaosctl.runner.catalogue import catalogue

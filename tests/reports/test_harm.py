@@ -3,17 +3,18 @@
 Each test builds the recording of a service by hand, with times in milliseconds, and lets chaosctl judge it.
 """
 
+import random
 import re
 
 import msgspec
 import pytest
 
+from chaosctl.analysis.findings.blame import blame_of
 from chaosctl.analysis.metrics import measure_all
 from chaosctl.analysis.verdict.decide import judge
 from chaosctl.experiment.guarantees import promised_checks
 from chaosctl.experiment.model import ExpectTable
 from chaosctl.reports.details.anomalies import found_anomalies
-from chaosctl.reports.details.blame import blame_of
 from chaosctl.reports.details.limits import untested
 from chaosctl.reports.screen.of_run import screen_of
 from chaosctl.reports.screen.trouble import troubles_of
@@ -59,11 +60,9 @@ def names(faults):
 
 
 def suspects_by_anomaly(run):
-    """Return the names of the faults that may have caused each kind of anomaly, with the gravest kind first."""
-    return [
-        (anomaly.counted_as, [name for cause in anomaly.causes for name in names(cause.faults)])
-        for anomaly in found_anomalies(run)
-    ]
+    """Return the names of the faults that may have made each check fail, with the gravest anomaly first."""
+    blames = [(anomaly.counted_as, blame_of(run, anomaly.check)) for anomaly in found_anomalies(run) if anomaly.check]
+    return [(kind, names(blame.causes + blame.suspects)) for kind, blame in blames]
 
 
 WRITTEN = "100 n1 w1; 200 n2 r1; 1200 n1 w2"
@@ -217,7 +216,7 @@ def test_a_later_harmless_fault_does_not_take_the_blame_for_a_crash(judged):
     builder = history(service(), "100 n1 w1; 900 n1 w2; 2000 n1 r1; 2100 n2 r1; end n1 r1; end n2 r1")
     builder.fault(200, 300, "pause", name="earlier", targets=["n2"]).fault(1000, 1200, targets=list(NODES))
     blame = blame_of(judged(builder.fault(1500, 1600, "pause", name="later", targets=["n2"])))
-    assert (names(blame.causes), names(blame.earlier)) == ([], ["earlier", "crash", "later"])
+    assert (names(blame.causes), names(blame.suspects), names(blame.earlier)) == ([], ["crash", "later"], ["earlier"])
 
 
 def paused_service(workload, *, is_stepwise):
@@ -317,6 +316,50 @@ def test_a_fault_has_not_ended_a_node_that_had_recovered_from_it(judged, exit_ms
     assert names(blame_of(judged(builder, "progress")).causes) == causes
 
 
+def set_with_a_wipe(rng, *, is_stepwise, reader_count):
+    """Return a set that forgets everything once, and the fault that does it, or None if a timer does.
+
+    Fault number k lasts from k s to k.2 s, and its step ends at k.6 s. The timer fires at k.8 s.
+    """
+    builder = service("g-set", waits_for_recovery=is_stepwise)
+    count = rng.randint(1, 4)
+    wiped_ms = 1000 * rng.randint(1, count) + rng.choice([100, 800])
+    elements = []
+    for at_ms in range(100, 1000 * count + 1000, 100):
+        number, offset_ms = divmod(at_ms, 1000)
+        if at_ms == wiped_ms:
+            elements = []
+        elif offset_ms == 0:
+            builder.fault(at_ms, at_ms + 200, rng.choice(["crash", "pause"]), name=f"fault-{number}", targets=["n1"])
+        elif offset_ms == 300:
+            builder.call(at_ms, 5, node=rng.choice(NODES), f="add", value=at_ms)
+            elements = [*elements, at_ms]
+        elif offset_ms in (500, 900):
+            for node in rng.sample(NODES, reader_count):
+                builder.call(at_ms, 5, node=node, value=elements)
+        elif offset_ms == 600 and number and is_stepwise:
+            builder.event(at_ms, "", "step_ended", "runner", fault=f"fault-{number}", has_recovered=True)
+    for node in NODES:
+        builder.call(FINAL_MS, 5, node=node, value=elements, final=True)
+    return builder, f"fault-{wiped_ms // 1000}" if wiped_ms % 1000 == 100 else None
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("seed", [*range(8), 16])
+@pytest.mark.parametrize(("is_stepwise", "reader_count"), [(True, 1), (True, 2), (False, 0), (False, 2)])
+def test_only_a_planted_cause_is_proven_and_it_is_never_ruled_out(judged, seed, is_stepwise, reader_count):
+    builder, planted = set_with_a_wipe(random.Random(seed), is_stepwise=is_stepwise, reader_count=reader_count)
+    run = judged(builder, "set-full")
+    blame = blame_of(run)
+
+    assert "durability" in run.verdict.violated
+    assert planted is None or planted in names(blame.causes + blame.suspects)
+    if reader_count:
+        assert set(names(blame.causes)) <= {planted}
+    if reader_count == len(NODES) or planted is None:
+        assert claims_a_cause(run) == bool(planted)
+
+
 STALE_IN_PARTITION = f"{WRITTEN}; 1300 n2 r1"
 ALL_GONE = "5000 n1 r; 5100 n2 r; end n1 r; end n2 r"
 
@@ -325,7 +368,7 @@ ALL_GONE = "5000 n1 r; 5100 n2 r; end n1 r; end n2 r"
 @pytest.mark.parametrize("later", ["2500 n1 r2", "2500 n1 w3; 2600 n2 r3"], ids=["read again", "overwritten"])
 def test_a_stale_read_does_not_date_a_loss(judged, later):
     run = judged(with_faults(history(service(), f"{STALE_IN_PARTITION}; {later}; {ALL_GONE}")))
-    assert suspects_by_anomaly(run) == [("lost-writes", ["crash-all"]), ("stale-reads", ["split"])]
+    assert suspects_by_anomaly(run) == [("lost-writes", ["crash-all"]), ("stale-reads", ["split", "crash-all"])]
 
 
 def test_a_loss_that_no_read_can_date_has_candidates(judged):

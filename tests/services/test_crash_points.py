@@ -13,12 +13,12 @@ import psutil
 import pytest
 from typer.testing import CliRunner
 
+from chaosctl.analysis.findings.blame import blame_of
 from chaosctl.cli.app import app
 from chaosctl.cli.running import run_one
 from chaosctl.node.file_points import FileStep, matches
 from chaosctl.recording.event_types.runner import FileStepSeen, WriteTorn
 from chaosctl.recording.events import events_of
-from chaosctl.reports.details.blame import blame_of
 from chaosctl.runner.planning import load_plan
 from chaosctl.services.crash_points.chain import GRACEFUL_SHUTDOWN, CrashChain, PlannedCrash, faults_of
 from chaosctl.services.crash_points.coverage import PointCoverage

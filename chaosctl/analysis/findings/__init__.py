@@ -8,5 +8,5 @@
 - `liveness`: whether the system had enough time for something that has not happened yet.
 - `overload` and `busy_machine`: whether too much load or a busy machine can explain a finding.
 - `losses`: when writes were lost and reads were stale, and which faults may have done that.
-- `blame`: after which fault the damage appeared in a service.
+- `blame`: which faults have caused a failure, which may have, and which only came before it.
 """

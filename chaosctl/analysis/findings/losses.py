@@ -6,9 +6,8 @@ does not show that, because another node still has the write:
     write 7    partition: n2 reads 6    n1 reads 7    power cut    n1 reads nothing
                           stale                 |----- lost in here ------|
 
-The faults of that time are the *candidates*. If there is only one candidate, it is to blame. In a stepwise run, the
-faults of one step act together, and so count as one cause. If no fault was active, the last one is the candidate,
-because its effect may show late. But that is only a suspicion unless the fault has *met* the write.
+The faults of that time are the *candidates*. If no fault was active, the last one is the candidate, because its effect
+may show late. `blame.py` calls a fault the cause only if it has *met* the write.
 """
 
 from bisect import bisect_right
@@ -34,7 +33,7 @@ class Miss(NamedTuple):
     read: Call
     candidates: tuple[FaultPeriod, ...]
     met: tuple[FaultPeriod, ...]
-    """The candidates that had not healed when the write began, and that the write is not known to have survived."""
+    """The faults that had not healed when the write began, and that the write is not known to have survived."""
 
 
 @cached_per_recording
@@ -63,10 +62,9 @@ def losses_of(recording: Recording) -> list[Miss]:
             nodes = {each.call.node for each in answers if each.call.invoked.final and write in each.missed}
             answers = [each for each in answers if each.call.node in nodes]
         if dated := _date_loss(write, answers):
-            since_ns, proof = dated
-            candidates = _candidates(recording, since_ns, proof)
-            met = [fault for fault in _not_healed(candidates, write) if not is_step_over(recording, fault, since_ns)]
-            losses.append(Miss(write.call, proof, candidates, tuple(met)))
+            streak, proof = dated
+            candidates = candidates_between(recording, streak.since_ns, proof.ended_ns)
+            losses.append(Miss(write.call, proof, candidates, _not_survived(recording, streak, proof)))
     return sorted(losses, key=lambda loss: (loss.read.ended_ns, loss.write.last.index))
 
 
@@ -100,7 +98,7 @@ def first_stale_read(recording: Recording) -> Miss | None:
     for write, read in _stale_reads(recording):
         # A stepwise run waits for a recovery after each step, so only the step of the read can have made it stale.
         since_ns = read.call.invoked.time if recording.info.setup.waits_for_recovery else write.call.ended_ns
-        candidates = _candidates(recording, since_ns, read.call)
+        candidates = candidates_between(recording, since_ns, read.call.ended_ns)
         if not any(fault in losing_faults for fault in candidates):
             return Miss(write.call, read.call, candidates, _not_healed(candidates, write))
     return None
@@ -135,26 +133,37 @@ def _stale_reads(recording: Recording) -> Iterator[tuple[Write, Read]]:
 
 
 def are_one_cause(recording: Recording, faults: Sequence[FaultPeriod]) -> bool:
-    """Return whether these are a single fault, or the faults of one step, which act together."""
-    return len(faults) == 1 or any(step.faults == tuple(faults) for step in recorded_steps(recording))
+    """Return whether these are a single fault, or faults of one step, which act together."""
+    if len(faults) <= 1:
+        return bool(faults)
+    step = _step_of(recording, faults[0])
+    return all(fault in step for fault in faults)
+
+
+def active_faults(recording: Recording, since_ns: int, until_ns: int = END_OF_TIME) -> tuple[FaultPeriod, ...]:
+    """Return the faults that were active in this time, and had an effect."""
+    begun = [fault for fault in _effective_faults(recording) if fault.start_ns <= until_ns]
+    return tuple(fault for fault in begun if fault.end_ns >= since_ns)
 
 
 def faults_between(recording: Recording, since_ns: int, until_ns: int) -> tuple[FaultPeriod, ...]:
-    """Return the faults that were active in this time, and had an effect.
-
-    If no such fault was active, return the last earlier fault, because its effect may show late.
-    """
-    begun = [fault for fault in _effective_faults(recording) if fault.start_ns <= until_ns]
-    active = [fault for fault in begun if fault.end_ns >= since_ns]
-    return tuple(active or begun[-1:])
+    """Return the active faults of this time, or else the last earlier one, because its effect may show late."""
+    return active_faults(recording, since_ns, until_ns) or active_faults(recording, 0, until_ns)[-1:]
 
 
-def step_of(recording: Recording, fault: FaultPeriod) -> tuple[FaultPeriod, ...]:
+def candidates_between(recording: Recording, since_ns: int, until_ns: int) -> tuple[FaultPeriod, ...]:
+    """Return the faults between two times. If they all belong to one step, return all faults of that step."""
+    faults = faults_between(recording, since_ns, until_ns)
+    step = _step_of(recording, faults[-1]) if faults else ()
+    return step if all(fault in step for fault in faults) else faults
+
+
+def _step_of(recording: Recording, fault: FaultPeriod) -> tuple[FaultPeriod, ...]:
     """Return the faults of the step that has this fault, or none if it belongs to no step."""
     return next((step.faults for step in recorded_steps(recording) if fault in step.faults), ())
 
 
-def is_step_over(recording: Recording, fault: FaultPeriod, time_ns: int) -> bool:
+def _is_step_over(recording: Recording, fault: FaultPeriod, time_ns: int) -> bool:
     """Return whether a stepwise run had seen the system recover from this fault before this time."""
     ends = (step.end for step in recorded_steps(recording) if fault in step.faults)
     return any(end.has_recovered and end.time < time_ns for end in ends)
@@ -175,14 +184,16 @@ class _Streak(NamedTuple):
     since_ns: int
     """The last time before them at which the write, or a newer one, was there."""
     misses: list[_IndexedRead]
+    everywhere_ns: int
+    """Until when it was on all nodes that miss it. That is the start of the write if one of them never had it."""
 
     @property
     def nodes(self) -> set[str]:
         return {miss.call.node for miss in self.misses}
 
 
-def _date_loss(write: Write, answers: list[_IndexedRead]) -> tuple[int, Call] | None:
-    """Return when a lost write was last there, and the read that shows that it is gone. None if no read missed it.
+def _date_loss(write: Write, answers: list[_IndexedRead]) -> tuple[_Streak, Call] | None:
+    """Return the reads that miss a lost write, and the one that shows that it is gone. None if no read missed it.
 
     A streak of reads that miss the write shows a loss if it includes every node, or if it is the last such streak.
     For example, with two nodes and a write of 7 over 6:
@@ -197,23 +208,27 @@ def _date_loss(write: Write, answers: list[_IndexedRead]) -> tuple[int, Call] | 
     last_streak = max(streaks, key=attrgetter("since_ns"))
     streak = next((each for each in streaks if each.nodes == readers), last_streak)
     # Without a proof, we know only that the write was gone at the end.
-    return streak.since_ns, _first_proof(streak.misses, holders, readers) or answers[-1].call
+    return streak, _first_proof(streak.misses, holders, readers) or answers[-1].call
 
 
 def _follow_write(write: Write, answers: list[_IndexedRead]) -> tuple[list[_Streak], set[str]]:
     """Return the streaks since a read last returned the write, and the nodes that have acknowledged or returned it."""
-    holders = {write.call.node}
     last_not_missed_ns = write.call.ended_ns
     misses_since: dict[int, list[_IndexedRead]] = {}
+    returned_ns: dict[str, int] = {}
     for answer in answers:
         if write in answer.missed:
             misses_since.setdefault(last_not_missed_ns, []).append(answer)
             continue
         last_not_missed_ns = answer.call.invoked.time
         if write.value in answer.values:
-            holders.add(answer.call.node)
+            returned_ns[answer.call.node] = answer.call.invoked.time
             misses_since.clear()  # The write still exists, so the earlier misses were only stale reads.
-    return [_Streak(since_ns, misses) for since_ns, misses in misses_since.items()], holders
+    streaks = []
+    for since_ns, misses in misses_since.items():
+        everywhere_ns = min(returned_ns.get(miss.call.node, write.call.invoked.time) for miss in misses)
+        streaks.append(_Streak(since_ns, misses, everywhere_ns))
+    return streaks, {write.call.node, *returned_ns}
 
 
 def _first_proof(misses: list[_IndexedRead], holders: set[str], readers: set[str]) -> Call | None:
@@ -231,11 +246,17 @@ def _first_proof(misses: list[_IndexedRead], holders: set[str], readers: set[str
     return None
 
 
-def _candidates(recording: Recording, since_ns: int, read: Call) -> tuple[FaultPeriod, ...]:
-    """Return the faults from a time until a read. If they all belong to one step, return all faults of that step."""
-    faults = faults_between(recording, since_ns, read.ended_ns)
-    step = step_of(recording, faults[-1]) if faults else ()
-    return step if all(fault in step for fault in faults) else faults
+def _not_survived(recording: Recording, streak: _Streak, proof: Call) -> tuple[FaultPeriod, ...]:
+    """Return the faults since a lost write was last on all nodes. One node alone may only have been slow to drop it.
+
+    A stepwise run waits for the nodes to recover, so there it is enough if one has kept it until the end of the step.
+    """
+    faults = active_faults(recording, streak.everywhere_ns, proof.ended_ns)
+    read_after = [fault for fault in faults if fault.end_ns < streak.since_ns]
+    survived = [fault for fault in read_after if _is_step_over(recording, fault, proof.ended_ns)]
+    met = tuple(fault for fault in faults if fault not in survived)
+    was_missing_before = all(streak.misses[0].call.ended_ns < fault.start_ns for fault in met)
+    return () if was_missing_before else met
 
 
 @cached_per_recording

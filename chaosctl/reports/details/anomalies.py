@@ -1,4 +1,4 @@
-"""Lists the kinds of anomaly that a run has found or ruled out, each with the faults behind it.
+"""Lists the kinds of anomaly that a run has found or ruled out.
 
 An *anomaly* is what a failure does to clients or their data. We learn of anomalies in two ways. Each finding states its
 own `Damage`, such as "10 units of money created". Lost writes and stale reads are also counted for the whole run.
@@ -13,44 +13,24 @@ count is also reported if no check forbids the anomaly, or if the file accepts i
     one-vote-per-term failed, and nothing else    "an invariant was violated, but the data is intact"
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from typing import NamedTuple
 
 from msgspec.structs import replace
 
 from chaosctl.analysis.checks import DURABILITY, describe_check
 from chaosctl.analysis.checks.consistency.durability import Durability
-from chaosctl.analysis.facts.phases import FaultPeriod, Phases
 from chaosctl.analysis.facts.resurrections import resurrections_of
-from chaosctl.analysis.facts.steps import recorded_steps
 from chaosctl.analysis.facts.visibility import visibility_of
 from chaosctl.analysis.facts.visibility.registers import conflict_losers
-from chaosctl.analysis.findings.blame import (
-    blamed_fault,
-    damage_seen_ns,
-    first_exit_ns,
-    is_between_faults,
-    last_fault_before,
-)
 from chaosctl.analysis.findings.damage import CAME_BACK
 from chaosctl.analysis.findings.gravity import by_gravity, gravity_of, tells_resurrection
-from chaosctl.analysis.findings.losses import Miss, faults_between, first_stale_read, main_losses, step_of
 from chaosctl.analysis.metrics.consistency import checked_reads, lost_writes
 from chaosctl.analysis.verdict.checking import skipped_checks
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.files.verdict_document import Anomaly, CheckResult, CountedAnomaly, Damage, Rank, Verdict
-from chaosctl.recording.recording import Recording
 from chaosctl.reports.details.tables import overall_value
-from chaosctl.reports.sequence.excerpt.scope import scope_of_failure
 from chaosctl.support.user_code import is_user_file
-
-
-class BlamedFaults(NamedTuple):
-    """The faults that may have caused an anomaly. `faults` is empty if the anomaly came before all faults."""
-
-    faults: tuple[FaultPeriod, ...]
-    miss: Miss | None = None
-    """The operations that show a lost write or a stale read. For other anomalies, the check has the evidence."""
 
 
 class FoundAnomaly(NamedTuple):
@@ -59,8 +39,6 @@ class FoundAnomaly(NamedTuple):
     text: str
     check: str = ""
     """The name of the failed check that forbids this anomaly, or "" if the anomaly was only counted."""
-    causes: Sequence[BlamedFaults] = ()
-    """The faults behind the anomaly, if a check forbids it. Lost writes have one cause per fault that lost some."""
     counted_as: CountedAnomaly | None = None
     """The count that `text` reports, or None if `text` comes from a check."""
     damage: Damage | None = None
@@ -90,7 +68,7 @@ def found_anomalies(run: StoredRun) -> list[FoundAnomaly]:
         first_of_kind.setdefault(
             (anomaly.damage.unit, anomaly.damage.effect) if anomaly.damage else anomaly.text, anomaly
         )
-    return [anomaly._replace(causes=_causes_of(run, anomaly)) for anomaly in first_of_kind.values()]
+    return list(first_of_kind.values())
 
 
 def _telling_order(name: str, check: CheckResult) -> tuple[int, bool, bool]:
@@ -128,14 +106,6 @@ def is_data_intact(run: StoredRun) -> bool:
     about_data = [check for check in checks.values() if is_about_consistency(check) and (check.anomaly or check.damage)]
     results = {check.result for check in about_data}
     return results == {Verdict.PASS} and run.recording.complete and not _counted_anomalies(run)
-
-
-def _causes_of(run: StoredRun, anomaly: FoundAnomaly) -> Sequence[BlamedFaults]:
-    if not anomaly.check:
-        return ()
-    if anomaly.counted_as and (causes := causes_of_metric(run.recording, anomaly.counted_as)):
-        return causes
-    return [cause_of_check(run.recording, failed_checks(run)[anomaly.check])]
 
 
 def ruled_out_anomalies(run: StoredRun) -> list[str]:
@@ -189,30 +159,6 @@ def failed_checks(run: StoredRun) -> dict[str, CheckResult]:
     return by_gravity(checks, run.experiment.expect.violates)
 
 
-def distinct_causes(run: StoredRun) -> list[tuple[FoundAnomaly, BlamedFaults]]:
-    """Return each cause of a run's failed checks once, with the first anomaly that it has caused."""
-    causes: list[tuple[FoundAnomaly, BlamedFaults]] = []
-    for anomaly in found_anomalies(run):
-        for cause in anomaly.causes:
-            if all(cause.faults != known.faults for _, known in causes):
-                causes.append((anomaly, cause))
-    # No anomaly has a cause if the failed checks only say that the system stopped serving.
-    if not causes and (failed := failed_checks(run)):
-        name, check = next(iter(failed.items()))
-        causes.append((FoundAnomaly(name, name), cause_of_check(run.recording, check)))
-    return causes
-
-
-def causes_of_metric(recording: Recording, metric: str) -> list[BlamedFaults]:
-    """Return the causes of the lost writes or the stale reads, if reads show them. Other metrics have none."""
-    misses = []
-    if metric in ("stale-reads", "unreplicated-writes") and (stale_read := first_stale_read(recording)):
-        misses = [stale_read]
-    elif metric in ("lost-writes", "stale-reads"):  # Reads that miss a lost write are stale too.
-        misses = main_losses(recording)
-    return [BlamedFaults(miss.candidates, miss) for miss in misses]
-
-
 def lost_write_times_ns(run: StoredRun) -> tuple[int, ...]:
     """Return when each write that `lost-writes` counts was acknowledged, in order."""
     measured = overall_value(run, "lost-writes")
@@ -230,40 +176,6 @@ def may_hide_loss(run: StoredRun) -> bool:
     if lost is None or stale is None:
         return False
     return lost.is_lower_bound and not lost.value and bool(stale.value)
-
-
-def cause_of_check(recording: Recording, check: CheckResult) -> BlamedFaults:
-    """Return the faults that made a check fail. If the run does not single any out, return all that may have."""
-    if check.has_exits:
-        blamed = last_fault_before(first_exit_ns(recording) or 0, recording)
-    else:
-        blamed = blamed_fault(check, recording)
-    if blamed:
-        return BlamedFaults(_faults_acting_with(recording, blamed))
-
-    # If the system never served again, the check has no wrong answer to cite. In a stepwise run, we then blame the step
-    # from which the system did not recover.
-    for step in recorded_steps(recording):
-        if check.overdue and not step.end.has_recovered:
-            return BlamedFaults(step.faults)
-
-    seen_ns = damage_seen_ns(check, recording)
-    if seen_ns is not None:
-        last_fault = last_fault_before(seen_ns, recording)
-        if last_fault is None:
-            return BlamedFaults(())
-        if recording.info.has_real_programs and is_between_faults(check, recording):
-            return BlamedFaults(_faults_acting_with(recording, last_fault))
-    faults = Phases.of(recording).faults
-    # We cannot follow the messages of real programs back from the failure, so any fault may be the cause.
-    if recording.info.has_real_programs and len(faults) > 1:
-        return BlamedFaults(faults)
-    return BlamedFaults(tuple(scope_of_failure(recording, check).faults))
-
-
-def _faults_acting_with(recording: Recording, blamed: FaultPeriod) -> tuple[FaultPeriod, ...]:
-    """Return the faults of a fault's step, or else those that were active when it began."""
-    return step_of(recording, blamed) or faults_between(recording, blamed.start_ns, blamed.start_ns)
 
 
 def _counted_anomalies(run: StoredRun) -> dict[CountedAnomaly, Damage]:

@@ -6,22 +6,19 @@ missed it, which may be before any fault.
 
 from typing import NamedTuple
 
-from chaosctl.analysis.facts.effects import final_reading
 from chaosctl.analysis.facts.phases import FaultPeriod, Phases
 from chaosctl.analysis.findings.blame import (
+    Case,
     action_behind,
-    blamed_fault,
-    damage_seen_ns,
-    first_exit_ns,
-    last_fault_before,
+    distinct_cases,
 )
 from chaosctl.recording.calls import Call, calls_of
 from chaosctl.recording.files.node_logs import LOG_DELAY_NS, has_timed_logs
 from chaosctl.recording.files.stored_run import StoredRun
-from chaosctl.recording.files.verdict_document import CheckResult, Rank, ThresholdResult
+from chaosctl.recording.files.verdict_document import ThresholdResult
 from chaosctl.recording.recording import Recording
 from chaosctl.recording.spans import merge_spans
-from chaosctl.reports.details.anomalies import BlamedFaults, distinct_causes, failed_checks
+from chaosctl.reports.details.anomalies import failed_checks
 from chaosctl.reports.wording.formatting import time_text
 from chaosctl.support.text import printable
 from chaosctl.support.units import END_OF_TIME
@@ -49,7 +46,8 @@ def log_windows_of(run: StoredRun) -> list[LogWindow]:
         if not calls:
             return []
         return [_window_of_requests(min(call.due_ns for call in calls), max(call.last.time for call in calls))]
-    windows = [_window_of_check(run, anomaly.check, cause) for anomaly, cause in distinct_causes(run)[:MAX_CAUSES]]
+    cases = distinct_cases(failed_checks(run), run.recording)
+    windows = [_window_of_case(run.recording, name, case) for name, case in cases[:MAX_CAUSES]]
     windows += _windows_of_missed_spans(run.verdict.thresholds, windows)
     return windows[:MAX_CAUSES] or [_window_of_threshold(run.recording)]
 
@@ -81,32 +79,24 @@ def _window_of_requests(start_ns: int, end_ns: int) -> LogWindow:
     return LogWindow(check="", start_ns=start_ns, end_ns=end_ns + LOG_DELAY_NS, violation_ns=None, period=period)
 
 
-def _window_of_check(run: StoredRun, name: str, cause: BlamedFaults) -> LogWindow:
-    """Return the window for one cause of the failed check `name`.
+def _window_of_case(recording: Recording, name: str, case: Case) -> LogWindow:
+    """Return the window for one case of the failed check `name`.
 
-    The window begins with the fault to blame, or else with the most likely fault, and ends with the violation. If we do
-    not know when the violation happened, the window ends at the next fault or at the end of the run.
+    The window begins with the first suspect, and ends with the violation. If we do not know when the violation
+    happened, the window ends at the first fault after the suspects, or at the end of the run.
     """
-    check = failed_checks(run)[name]
-    faults = Phases.of(run.recording).faults
-    if cause.miss:  # A read has missed an acknowledged write.
-        violation_ns: int | None = cause.miss.read.ended_ns
-        blamed = cause.faults[0] if cause.faults else None
-    else:
-        violation_ns = _violation_ns(run.recording, check)
-        blamed = blamed_fault(check, run.recording)
-
-    start_ns, since = _start_at(blamed or _likely_fault(run.recording, check, violation_ns), run.recording)
+    start_ns, since = _start_at(next(iter(case.suspects), None), recording)
+    violation_ns = case.seen_ns
     if violation_ns is not None and violation_ns >= start_ns:
         period = f"between {since} and the violation ({time_text(violation_ns)})"
         return LogWindow(name, start_ns, violation_ns + LOG_DELAY_NS, violation_ns, period)
 
-    # The window reaches beyond the end of the blamed fault, because a write is often lost only when the fault ends. It
+    # The window reaches beyond the end of the suspects, because a write is often lost only when a fault ends. It
     # stops at the next fault, because later lines are about that fault.
-    if blamed:
-        for later in faults:
-            if later.start_ns > blamed.end_ns:
-                return LogWindow(name, start_ns, later.start_ns, None, f"between {since} and the next fault")
+    healed_ns = max((fault.end_ns for fault in case.suspects), default=END_OF_TIME)
+    for later in Phases.of(recording).faults:
+        if later.start_ns > healed_ns:
+            return LogWindow(name, start_ns, later.start_ns, None, f"between {since} and the next fault")
     return LogWindow(name, start_ns, END_OF_TIME, None, f"since {since}")
 
 
@@ -126,30 +116,3 @@ def _start_at(fault: FaultPeriod | None, recording: Recording) -> tuple[int, str
     action = action_behind(fault, recording)
     start_ns, name = (action.time, action.name) if action else (fault.start_ns, fault.row.name)
     return start_ns, f"{printable(name, 40)} ({time_text(start_ns)})"
-
-
-def _violation_ns(recording: Recording, check: CheckResult) -> int | None:
-    """Return when the violation was seen, or None if the run shows no such moment.
-
-    An outage has no such moment. Neither has damage that is found only at the end of the run, by a final read or in the
-    effects of an application.
-    """
-    if check.has_exits:
-        return first_exit_ns(recording)
-    if not check.evidence or check.rank is Rank.PROGRESS or final_reading(recording) is not None:
-        return None
-    return damage_seen_ns(check, recording)
-
-
-def _likely_fault(recording: Recording, check: CheckResult, violation_ns: int | None) -> FaultPeriod | None:
-    """Return the fault at which a window begins if no fault is blamed.
-
-    This is the last fault before the violation, or before the last evidence of an outage. If only a final read shows
-    the failure, any fault may have caused it, so we return the first fault of the run.
-    """
-    if violation_ns is not None:
-        return last_fault_before(violation_ns, recording)
-    if check.rank is not Rank.PROGRESS:
-        return next(iter(Phases.of(recording).faults), None)
-    times_ns = [evidence.time_ns for evidence in check.evidence if evidence.time_ns is not None]
-    return last_fault_before(max(times_ns, default=END_OF_TIME), recording)

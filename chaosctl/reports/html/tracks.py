@@ -16,12 +16,11 @@ from typing import Literal, NamedTuple
 
 from chaosctl.analysis.facts.leadership import known_until_ns, terms_of
 from chaosctl.analysis.facts.phases import FaultPeriod, Phases
-from chaosctl.analysis.findings.blame import damage_seen_ns
+from chaosctl.analysis.findings.blame import blame_of, damage_seen_ns
 from chaosctl.faults.wording import NO_ROLES
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.recording import Recording
 from chaosctl.reports.details.anomalies import failed_checks, found_anomalies
-from chaosctl.reports.details.blame import blame_of
 from chaosctl.reports.details.tables import overall_value
 from chaosctl.reports.html.plots import LABEL_WIDTH, RIGHT_MARGIN, WIDTH, Scale
 from chaosctl.reports.screen.values import measured_text

@@ -5,7 +5,7 @@
 
 A lack of progress or the reason of an unknown verdict takes the place of the second sentence,
 which otherwise comes from `clients.py`.
-The word "so" follows only a fault without which the failure does not happen (`details/blame.py`).
+The word "so" follows only a fault without which the failure does not happen (`findings/blame.py`).
 """
 
 from collections.abc import Sequence
@@ -14,11 +14,10 @@ from msgspec.structs import replace
 
 from chaosctl.analysis.checks import DURABILITY
 from chaosctl.analysis.checks.consensus.stale_leaders import Fencing
-from chaosctl.analysis.facts.phases import FaultPeriod, Phases
+from chaosctl.analysis.facts.phases import FaultPeriod
 from chaosctl.analysis.facts.visibility import visibility_of
-from chaosctl.analysis.findings.blame import last_fault_before
+from chaosctl.analysis.findings.blame import blame_of
 from chaosctl.analysis.findings.damage import CAME_BACK
-from chaosctl.analysis.findings.losses import have_met_all_stale_reads, losses_of
 from chaosctl.analysis.metrics import measures_damage
 from chaosctl.analysis.verdict.checking import skipped_checks
 from chaosctl.faults.fault import Fault
@@ -35,7 +34,6 @@ from chaosctl.reports.details.anomalies import (
     may_hide_loss,
     ruled_out_anomalies,
 )
-from chaosctl.reports.details.blame import blame_of, causes_of_anomaly
 from chaosctl.reports.details.tables import overall_value, unit_of
 from chaosctl.reports.screen.clients import brief_clauses, clients_clause, outage_clause, requests_clause
 from chaosctl.reports.screen.layout import COLUMNS, INDENT
@@ -136,32 +134,13 @@ def data_clause(run: StoredRun) -> str:
     if anomaly and anomaly.damage and anomaly.counted_as == "unreplicated-writes":
         return f"{_damage_clause(anomaly.damage)}, although present on {visibility_of(run.recording).holders}"
     if anomaly and anomaly.damage:
-        causes = causes_of_anomaly(run, anomaly)
-        if 0 < len(causes) <= MAX_CAUSES and _explains_all(run, anomaly.damage, anomaly.counted_as):
-            return _with_causes(run.recording, causes, _damage_clause(anomaly.damage))
+        blame = blame_of(run, anomaly.check)
+        if blame.explains_all and len(blame.causes) <= MAX_CAUSES:
+            return _with_causes(run.recording, blame.causes, _damage_clause(anomaly.damage))
         return _damage_clause(anomaly.damage)
     if finding := _first_failed(run, is_about_data=True):
         return f"{finding}, but no check found wrong data" if is_data_intact(run) else finding
     return _tolerated_clause(run) or _intact_data_clause(run)
-
-
-def _explains_all(run: StoredRun, damage: Damage, counted_as: str | None) -> bool:
-    """Return whether the causes explain all damage. For a real program, each fault is blamed only for its own part."""
-    if not run.recording.info.has_real_programs:
-        return True
-    blame = blame_of(run)
-    if damage.effect == CAME_BACK:  # Each case has the time of the first read that showed it.
-        return all(last_fault_before(time_ns, run.recording) in blame.causes for time_ns in damage.times_ns)
-    if not damage.is_total or counted_as == "lost-writes":
-        return not blame.earlier and all(loss.met == blame.causes for loss in losses_of(run.recording))
-
-    # Only the first case was traced to a fault. The others may have had another one, or come after the healing.
-    if blame.causes != Phases.of(run.recording).faults:
-        return False
-    if counted_as == "stale-reads":
-        return have_met_all_stale_reads(run.recording, blame.causes)
-    healed_ns = max(fault.end_ns for fault in blame.causes)
-    return all(time_ns <= healed_ns for time_ns in sorted(damage.times_ns)[1:])
 
 
 def _first_failed(run: StoredRun, *, is_about_data: bool) -> str:

@@ -1,10 +1,10 @@
 """The commands with which the screen of a run ends. Advice appears only if following it can change the verdict."""
 
+from chaosctl.analysis.findings.blame import blame_of
 from chaosctl.analysis.findings.busy_machine import slowdown_advised
 from chaosctl.recording.files.folder import EXPERIMENT_FILE
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.files.verdict_document import Verdict
-from chaosctl.reports.details.blame import blame_of
 from chaosctl.reports.screen.blocks import NextCommand
 from chaosctl.reports.wording.commands import (
     decide_command,
@@ -43,5 +43,4 @@ def _has_unknown_cause(run: StoredRun) -> bool:
     setup = run.recording.info.setup
     if not (setup.is_simulated and reproduce_command(run)) or setup.is_counterexample:
         return False
-    blame = blame_of(run)
-    return bool(blame.earlier) and not blame.causes and not blame.needs_no_fault
+    return bool(blame_of(run).suspects)

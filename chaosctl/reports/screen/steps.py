@@ -9,7 +9,7 @@
 Each step is a row of the recording, and comes from one of three sources:
 
 - The *evidence* of the gravest failed check shows the violation.
-- The *faults* are its proven causes, or those that came before it if none is proven (`details/blame.py`).
+- The *faults* are its proven causes, or its suspects if none is proven (`findings/blame.py`).
 - The *reactions* are what happened on the way from the one to the other, as the sequence diagram has traced it.
 
 The same order of priority fills the lines for every system, so no pattern needs a rule of its own.
@@ -26,6 +26,7 @@ from typing import NamedTuple
 from chaosctl.analysis.facts.leadership import terms_of
 from chaosctl.analysis.facts.phases import FaultPeriod
 from chaosctl.analysis.facts.request_flow import CLIENT
+from chaosctl.analysis.findings.blame import blame_of
 from chaosctl.faults.node_faults import Crash
 from chaosctl.recording.event_types.runner import Died
 from chaosctl.recording.events import events_of
@@ -33,7 +34,6 @@ from chaosctl.recording.files.stored_run import StoredRun, read_steps
 from chaosctl.recording.files.verdict_document import CheckResult, Evidence
 from chaosctl.recording.recording import Recording
 from chaosctl.reports.details.anomalies import failed_checks
-from chaosctl.reports.details.blame import blame_of
 from chaosctl.reports.screen.blocks import StepLine
 from chaosctl.reports.sequence.diagram import Diagram
 from chaosctl.reports.sequence.excerpt.scope import scope_of_failure
@@ -196,13 +196,11 @@ def _continuing(sentence: str) -> str:
 def _faults_that_matter(run: StoredRun) -> list[FaultPeriod]:
     """Return first the faults that stop a node, and last the commands. Within each kind, the latest comes first."""
     blame = blame_of(run)
-    if blame.needs_no_fault:
-        return []
 
     def priority(fault: FaultPeriod) -> tuple[bool, bool, int]:
         return not fault.row.fault.stops_node_as, fault.row.fault.is_instant, -fault.start_ns
 
-    return sorted(blame.causes or blame.earlier, key=priority)
+    return sorted(blame.causes or blame.suspects, key=priority)
 
 
 def _starts_of(recording: Recording, faults: Sequence[FaultPeriod]) -> list[_Moment]:

@@ -23,7 +23,7 @@ from chaosctl.analysis.facts.separate_nodes import are_nodes_separate
 from chaosctl.analysis.facts.steps import fatal_last_power_cut
 from chaosctl.analysis.facts.visibility import visibility_of
 from chaosctl.analysis.facts.visibility.reported_losses import older_winners
-from chaosctl.analysis.findings.blame import last_fault_before
+from chaosctl.analysis.findings.blame import blame_of, last_fault_before
 from chaosctl.analysis.findings.losses import Miss, losses_of
 from chaosctl.analysis.metrics.consistency import lost_writes
 from chaosctl.analysis.verdict.accepted_losses import apply_accepted_losses
@@ -35,7 +35,6 @@ from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.files.verdict_document import Verdict
 from chaosctl.recording.recording import Recording, cached_per_recording
 from chaosctl.reports.details.anomalies import failed_checks, is_about_consistency, main_anomaly
-from chaosctl.reports.details.blame import blame_of
 from chaosctl.reports.screen.blocks import DETAIL, NoteLine
 from chaosctl.reports.timeline.shown_outages import longest_outage
 from chaosctl.support.text import printable
@@ -162,7 +161,7 @@ def _follows_cause(run: StoredRun, time_ns: int) -> bool:
 def _last_file_calls(run: StoredRun) -> Iterator[str]:
     """Yield what a program did just before each crash at a point that may be to blame."""
     blame = blame_of(run)
-    crashes = {fault.row.point: fault.row for fault in blame.causes or blame.earlier if fault.row.fault.file_point}
+    crashes = {fault.row.point: fault.row for fault in blame.causes or blame.suspects if fault.row.fault.file_point}
     for crash in crashes.values():
         passes = events_of(run.recording, PointReached)
         own_passes = [each for each in passes if each.node in crash.targets and each.time <= crash.time]

@@ -18,13 +18,13 @@ from typing import NamedTuple
 
 from chaosctl.analysis.facts.phases import FaultPeriod, Phases
 from chaosctl.analysis.facts.steps import RecordedStep, recorded_steps
+from chaosctl.analysis.findings.blame import blame_of
 from chaosctl.analysis.metrics.consistency import lost_writes
 from chaosctl.recording.event_types.runner import NotRecovered
 from chaosctl.recording.events import events_of
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.recording import Recording
 from chaosctl.reports.details.anomalies import lost_write_times_ns
-from chaosctl.reports.details.blame import blame_of
 from chaosctl.reports.sequence.excerpt.scope import calls_by_row
 from chaosctl.reports.timeline.facts import Fact, facts_of, first_facts, roles_at
 from chaosctl.reports.timeline.steps import (

@@ -2,7 +2,7 @@
 
 import pytest
 
-from chaosctl.analysis.findings.blame import blamed_fault, first_exit_ns, with_blamed_fault
+from chaosctl.analysis.findings.blame import with_blamed_fault
 from chaosctl.analysis.findings.result import CheckResult, Evidence, Rank, Verdict, overdue, untested, violated
 from chaosctl.analysis.verdict.checking import judge_check
 from tests.analysis.checks.recording_builder import MS
@@ -33,7 +33,10 @@ def test_the_fault_before_the_first_wrong_read_is_blamed(culprit):
 )
 def test_an_action_is_blamed_for_the_damage_of_its_own_step(step_ends_ms, read_ms, blamed):
     run = RunBuilder(subject_kind="service", waits_for_recovery=True, workload="key-value")
-    run.call(100, 5, f="write", value=[0, 7]).call(read_ms, 5, f="read", value=[0, None])
+    run.call(100, 5, f="write", value=[0, 7])
+    if read_ms > step_ends_ms[0]:
+        run.call(step_ends_ms[0] - 100, 5, f="read", value=[0, 7])
+    run.call(read_ms, 5, f="read", value=[0, None])
     run.fault(1000, 1200, "operator", keys={"command": "compact"}, targets=["n1"]).fault(2000, 2200, "crash")
     for end_ms in step_ends_ms:
         run.event(end_ms, "", "step_ended", "runner", fault="any", has_recovered=True)
@@ -81,12 +84,12 @@ def test_a_counter_does_not_show_which_writes_it_lacks():
     assert [(each.value, each.is_lower_bound) for each in lost] == [(1, True), (0, True), (0, True)]
 
 
-def test_the_fault_before_the_first_empty_dequeue_is_blamed():
-    run = RunBuilder(subject_kind="service", waits_for_recovery=True, workload="queue").call(
-        100, 5, f="enqueue", value=1
-    )
+@pytest.mark.parametrize(("enqueued_ms", "is_blamed"), [(2500, True), (100, False)])
+def test_a_fault_is_blamed_for_a_lost_message_only_if_no_other_one_has_met_it(enqueued_ms, is_blamed):
+    run = RunBuilder(subject_kind="service", waits_for_recovery=True, workload="queue")
+    run.call(enqueued_ms, 5, f="enqueue", value=1)
     run.call(3700, 5, f="dequeue", value=None).call(5700, 5, f="dequeue", value=None)
-    assert judge_check("total-queue", end_steps(run).recording).why.endswith("The anomaly appeared after crash.")
+    assert ("crash" in judge_check("total-queue", end_steps(run).recording).why) == is_blamed
 
 
 def test_the_fault_before_a_refused_release_is_blamed():
@@ -103,15 +106,16 @@ def seen_at(*times_ms):
 
 
 def blamed_name(result, run):
-    fault = blamed_fault(with_blamed_fault(result, run.recording), run.recording)
-    return fault.row.name if fault else None
+    cited = [number for piece in with_blamed_fault(result, run.recording).evidence for number in piece.faults]
+    return next((row.name for row in run.recording.faults if row.occurrence in cited), None)
 
 
 @pytest.mark.parametrize(
     ("result", "culprit"),
     [
         (violated("Wrong.", *seen_at(1200, 3000)), "crash"),
-        (violated("Wrong.", *seen_at(2999), Evidence("untimed")), "partition"),
+        (violated("Wrong.", *seen_at(1200, 2999), Evidence("untimed")), "partition"),
+        (violated("Wrong.", *seen_at(1600, 2999)), None),  # The partition had healed.
         (violated("Wrong.", *seen_at(1200, END_MS)), None),  # A final read follows all faults.
         (violated("Wrong.", Evidence("untimed")), None),
         (violated("Wrong."), None),
@@ -142,7 +146,7 @@ def test_an_action_shares_the_blame_only_with_a_later_fault_of_its_step(action_m
     run.fault(action_ms, action_ms + 100, "operator", keys={"command": "compact"}, targets=["n1"]).fault(2000, 2200)
     for end_ms in step_ends_ms:
         run.event(end_ms, "", "step_ended", "runner", fault="any")
-    assert ("compact" in with_blamed_fault(violated("Wrong.", *seen_at(2500)), run.recording).why) == is_blamed
+    assert ("compact" in with_blamed_fault(violated("Wrong.", *seen_at(2100, 2500)), run.recording).why) == is_blamed
 
 
 @pytest.mark.parametrize(
@@ -162,8 +166,3 @@ def test_missing_effects_are_blamed_on_the_fault_that_erased_them_or_the_only_on
     run.event(END_MS, "", "effects_read", "runner", final=final | {"since_ns": 0, "until_ns": 0})
 
     assert blamed_name(violated("No order.", Evidence("a was acknowledged", operations=(1,))), run) == culprit
-
-
-def test_the_first_exit_is_the_first_that_no_fault_allows():
-    run = RunBuilder().event(10, "n1", "exited", "runner").event(20, "n2", "exited", "runner", expected=False)
-    assert first_exit_ns(run.recording) == 20 * MS

@@ -8,11 +8,11 @@ from unittest.mock import Mock
 import pytest
 from typer.testing import CliRunner
 
+from chaosctl.analysis.findings.blame import blame_of
 from chaosctl.cli.app import app
 from chaosctl.experiment.values import toml_text
 from chaosctl.recording.files.stored_run import read_run
 from chaosctl.reports.details.anomalies import failed_checks
-from chaosctl.reports.details.blame import blame_of
 from chaosctl.reports.screen.of_run import screen_of
 from chaosctl.support.errors import BadInput, ExitCode
 from tests.conftest import EXPERIMENTS, first_of_each_pattern, text_of
@@ -54,15 +54,15 @@ def test_a_harmless_fault_is_the_cause_only_if_the_run_really_needs_it(proven, s
 @pytest.mark.thorough
 def test_only_the_needed_fault_is_followed_by_so(proven):
     run = proven("outbox/not-idempotent", with_faults(HARMLESS, *faults_of("outbox/not-idempotent")))
-    causes, earlier, needs_no_fault = blame_of(run)
-    assert (names(causes), names(earlier), needs_no_fault) == (["crash"], ["harmless"], False)
+    causes, suspects, earlier, _ = blame_of(run)
+    assert (names(causes), names(suspects), names(earlier)) == (["crash"], [], ["harmless"])
     assert claims_a_cause(run)
     assert "n3" not in screen_of(run).answer
 
 
 def test_a_failure_that_needs_no_fault_blames_none(proven):
     run = proven("paxos/own-value", with_faults(HARMLESS))
-    assert blame_of(run).needs_no_fault
+    assert names(blame_of(run).earlier) == ["harmless"]
     assert not claims_a_cause(run)
     assert not offers_to_shrink(run)
 
@@ -92,7 +92,7 @@ def test_a_fault_does_not_become_the_cause_because_the_needed_one_follows_it(pro
 def test_a_fault_after_the_damage_is_not_named(simulated):
     late = '\n[[faults]]\nkind = "pause"\ntarget = "n3"\nat = "900ms"\nduration = "2ms"\n'
     run = simulated(text_of("outbox/not-idempotent") + late)
-    assert names(blame_of(run).earlier) == ["crash"]
+    assert names(blame_of(run).suspects) == ["crash"]
 
 
 def test_without_control_runs_a_failure_has_no_cause_and_offers_to_shrink(proven):

@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
+from chaosctl.analysis.findings.blame import blame_of
 from chaosctl.reports.details.anomalies import found_anomalies
-from chaosctl.reports.details.blame import blame_of
 from chaosctl.reports.screen.of_run import screen_of
 from chaosctl.reports.timeline.shown_outages import faults_behind_downtime, outages_of_some_clients
 from chaosctl.support.errors import BadInput
@@ -269,7 +269,7 @@ def test_a_fault_is_blamed_unless_the_operations_of_the_threshold_miss_it_anyway
     """)
     assert run.verdict.verdict == "fail"
     assert bool(blame_of(run).causes) == is_fault_blamed
-    assert blame_of(run).needs_no_fault != is_fault_blamed
+    assert bool(blame_of(run).earlier) != is_fault_blamed
 
 
 # Hostile and endless text.

@@ -6,10 +6,10 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
+from chaosctl.analysis.findings.blame import blame_of
 from chaosctl.cli.app import app
 from chaosctl.recording.files.stored_run import read_run, read_steps
 from chaosctl.reports.details.anomalies import failed_checks
-from chaosctl.reports.details.blame import blame_of
 from chaosctl.reports.screen.steps import AT_THE_END, MAX_STEPS, MAX_WIDTH, steps_of
 from chaosctl.reports.screen.why import why_notes
 from chaosctl.reports.wording.formatting import time_text

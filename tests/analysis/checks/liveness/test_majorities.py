@@ -2,7 +2,6 @@
 
 import pytest
 
-from chaosctl.analysis.findings.blame import blamed_fault
 from tests.analysis.checks.recording_builder import MS, RecordingBuilder
 
 PEERS = ("n1", "n2", "n3")
@@ -89,7 +88,7 @@ def test_the_time_counts_from_the_return_of_a_node_and_the_other_crash_is_blamed
     run.fault(1000, 4000, **CRASH).fault(3000, 9000, name="second", **at("n2", "crash"))
     result = run.check("majority-available")
     assert "n1 and n3 were a healthy majority, but had no leader for 4.5 s" in result.why
-    assert blamed_fault(result, run.recording()).row.name == "second"
+    assert result.evidence[0].faults == (run.recording().faults[-1].occurrence,)
 
 
 def store(standstills_ms, lengths_ms=(6000, 6000, 6000), events="", asks_ms=6000):
