@@ -60,7 +60,9 @@ def _declarations(file: str, own: object, base: type) -> dict[str, Any]:
 def _converted(name: str, value: object, expected: Any) -> object:
     if name == "needs":
         return value  # msgspec knows no protocols, so `_are_needs` tests them.
-    if expected in (Timing, Rank) and not isinstance(value, expected):  # msgspec would take the number of a member.
+    if expected in (Timing, Rank):  # msgspec would take the number of a member, and not the member.
+        if isinstance(value, expected):
+            return value
         members = ", ".join(f"{expected.__name__}.{member.name}" for member in expected)
         raise msgspec.ValidationError(f"it must be one of {members}")
     if name == "anomaly" and value is not None:
