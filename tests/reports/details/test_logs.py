@@ -57,15 +57,15 @@ def test_a_burst_of_lines_does_not_take_all_quotes(store):
     ("check", "expected"),
     [
         ({"at_ms": 7600}, ["in second"]),
-        ({"at_ms": 7600, "blamed": [0]}, ["in first", "after first", "in second"]),
-        ({"at_ms": None, "blamed": [0], "rank": Rank.DATA}, ["in first", "after first"]),
+        ({"at_ms": 7600, "well_at_ms": 3000}, ["in first", "after first", "in second"]),
+        ({"at_ms": None, "blamed": [0], "rank": Rank.PROGRESS}, ["in first", "after first"]),
         ({"at_ms": None, "rank": Rank.DATA}, ["in first", "after first", "in second", "at last"]),
-        ({"at_ms": None, "rank": Rank.PROGRESS}, ["in second", "at last"]),
+        ({"at_ms": None, "blamed": [1], "rank": Rank.PROGRESS}, ["in second", "at last"]),
         ({"at_ms": 1500}, ["before all"]),
     ],
-    ids=["last fault", "blamed fault", "lost write", "final read", "outage", "no fault"],
+    ids=["one suspect", "two suspects", "first outage", "final read", "last outage", "no fault"],
 )
-def test_quotes_begin_at_the_blamed_fault_or_else_at_the_last_one(store, check, expected):
+def test_quotes_begin_at_the_first_suspect(store, check, expected):
     texts = {1000: "before all", 3000: "in first", 6000: "after first", 7500: "in second", 9000: "at last"}
     assert quoted(logged(store, [(at_ms, "n1", text) for at_ms, text in texts.items()], **check)) == expected
 

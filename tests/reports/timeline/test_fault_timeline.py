@@ -6,6 +6,7 @@ from html import unescape
 import pytest
 from selenium.webdriver.common.by import By
 
+from chaosctl.analysis.findings.result import Rank
 from chaosctl.reports.html import page
 from chaosctl.reports.sequence.of_run import diagram_of
 from chaosctl.reports.timeline.by_fault import MAX_ENTRIES, fault_timeline_of
@@ -134,7 +135,7 @@ def test_blamed_fault_is_kept_among_too_many(store):
     for number in range(150):
         builder.fault(50 * number, 50 * number + 10, "pause", targets=["n1"])
     fault_timeline = fault_timeline_of(
-        store(builder, failure("linearizable", evidence=[{"text": "", "faults": [140]}]))
+        store(builder, failure("progress", rank=Rank.PROGRESS, evidence=[{"text": "", "faults": [140]}]))
     )
     assert [entry.number for entry in fault_timeline.opened] == [141]
     assert (len(fault_timeline.shown), fault_timeline.left_out) == (MAX_ENTRIES + 1, 49)
