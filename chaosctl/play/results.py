@@ -10,19 +10,19 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from msgspec.structs import replace
-
 from chaosctl.analysis.facts.chosen_values import first_choices
+from chaosctl.analysis.metrics.demand import demand_of
 from chaosctl.node.challenge import CardLine, Played
 from chaosctl.play.data import SnapshotLog, tables_in
 from chaosctl.play.engine import Forecast, ShownRun
 from chaosctl.play.game import options_of
-from chaosctl.play.picture import exchange_words, first_served_ns, rows_between
+from chaosctl.play.picture import exchange_words, recording_until, rows_between
 from chaosctl.recording.calls import Call, calls_of
 from chaosctl.recording.files.recorder import Rows
 from chaosctl.recording.files.stored_run import StoredExperiment, StoredRun
 from chaosctl.recording.recording import Recording
 from chaosctl.reports.details.anomalies import found_anomalies
+from chaosctl.reports.details.failed_requests import failures_text
 from chaosctl.reports.details.tables import overall_value
 from chaosctl.reports.screen.answer import answer_of, brief_answer
 from chaosctl.reports.screen.clients import clients_clause
@@ -103,8 +103,7 @@ class ClientCard(NamedTuple):
 
 def client_card(view: ShownRun, now_ns: int) -> ClientCard:
     """Return the card at this time. The challenge is judged from the same data, so it cannot contradict the card."""
-    info = replace(view.info, load_end_ns=now_ns + 1, end_ns=now_ns + 1)
-    recording = Recording(info, rows_between(view.rows.operations, 0, now_ns))
+    recording = recording_until(view.info, view.rows, now_ns)
     calls = calls_of(recording)
     answers = [
         CardLine(
@@ -113,11 +112,8 @@ def client_card(view: ShownRun, now_ns: int) -> ClientCard:
         for call in calls[-MAX_ANSWERS:]
     ]
     lines: list[CardLine] = []
-    failed_requests = ""
-    ready_ns = first_served_ns(view.rows)
-    unserved = [call for call in calls if _is_unserved(call) and call.ended_ns >= ready_ns]
-    if unserved and len(calls) > MAX_ANSWERS:
-        failed_requests = f"{len(unserved)} of {len(calls)} requests failed or timed out."
+    failures = failures_text(demand_of(recording).calls) if len(calls) > MAX_ANSWERS else ""
+    failed_requests = f"So far, {failures}." if failures else ""
     pattern = view.plan.subject.pattern
     if not (pattern and view.snapshots):
         return ClientCard(answers, lines, failed_requests=failed_requests)

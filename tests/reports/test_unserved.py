@@ -116,9 +116,9 @@ def test_each_ending_has_its_reason(store):
     builder = failing(RunBuilder(default_times=("workload.timeout",)), "refused by the kernel", no_connection=True)
     builder.call(200, 1000, "fail:connection-refused").call(300, 1000, "info:net-timeout").call(400, 1500)
     builder.call(500, 5, "info:connection-broken").call(600, 5, "info:crash").call(700, 5, "fail:abort", refused=True)
-    builder.call(9000, 5, "info:crash")  # Availability leaves out the grace period.
+    builder.call(9000, 5, "info:crash")  # It is counted, but costs nothing: availability leaves out the grace period.
     reasons = failure_reasons(builder.recording, "all")
-    assert [(reason.operations, reason.share) for reason in reasons] == [(2, 0.25), (2, 0.25), (1, 0.125), (1, 0.125)]
+    assert [(reason.operations, reason.share) for reason in reasons] == [(2, 0.25), (2, 0.25), (1, 0.125), (2, 0.125)]
     assert len({reason.kind for reason in reasons}) == 4
     _headings, *rows = failed_requests_table(store(builder))
     assert len({words for _count, words in rows}) == 4

@@ -18,13 +18,14 @@ from typing import Literal, NamedTuple
 
 import msgspec
 
-from chaosctl.analysis.facts.phases import PhaseName
-from chaosctl.analysis.metrics.demand import Sample, Slice, demand_of, share_in_time, total_weight
+from chaosctl.analysis.facts.phases import ALL, PhaseName
+from chaosctl.analysis.metrics.demand import Sample, Slice, calls_in, demand_of, share_in_time, total_weight
 from chaosctl.recording.calls import Call
 from chaosctl.recording.recording import Recording, RunInfo
 from chaosctl.recording.records import NOT_SENT
 from chaosctl.recording.spans import Span, overlapping_spans
 from chaosctl.support.text import shorten
+from chaosctl.support.units import END_OF_TIME
 
 CLIENT_TIMEOUT = "workload.timeout"
 
@@ -74,18 +75,23 @@ class FailureReason(msgspec.Struct, kw_only=True, omit_defaults=True, forbid_unk
 def failure_reasons(recording: Recording, phase: PhaseName, outside: Sequence[Span] = ()) -> list[FailureReason]:
     """Return the reasons in a phase, the most costly first. Their shares and its availability add up to 1.
 
+    Like other counts, those of the whole run include the grace period, in which a failure costs no share.
     With `outside`, which has merged spans, the operations that were in flight during one of them are excluded.
     """
     selection = Slice(phase)
     demand = demand_of(recording)
     samples = demand.by_slice.get(selection, [])
     groups: defaultdict[_Key, list[Sample]] = defaultdict(list)
-    for sample in samples:
+    for sample in demand.samples if phase == ALL else samples:
         if not sample.call.is_in_time and not overlapping_spans(outside, (sample.call.due_ns, sample.call.ended_ns)):
             groups[_key_of(sample.call, recording.info)].append(sample)
 
-    due_weight = total_weight(samples)
-    reasons = [_reason(key, group, due_weight, recording.info) for key, group in _merge_rare(groups).items()]
+    due_weight = total_weight(samples) or 1
+    end_ns = demand.phases.duration_ns if phase == ALL else END_OF_TIME
+    reasons = []
+    for key, group in _merge_rare(groups).items():
+        share = total_weight(sample for sample in group if sample.time_ns < end_ns) / due_weight
+        reasons.append(_reason(key, group, share, recording.info))
     if samples and (share := share_in_time(samples) - demand.availability(selection)[0]):
         reasons.append(FailureReason(kind="after-fault", operations=_count_served_after_fault(samples), share=share))
     return sorted(reasons, key=lambda reason: -reason.share)
@@ -95,7 +101,7 @@ def _count_served_after_fault(samples: Sequence[Sample]) -> int:
     """Return how many operations surely waited for the end of a fault. If none did, count all that may have."""
     censored = [sample for sample in samples if sample.is_censored and sample.age_ns and sample.call.is_in_time]
     waited = [sample for sample in censored if sample.has_waited]
-    return len({sample.call.invoked.index for sample in waited or censored})
+    return len(calls_in(waited or censored))
 
 
 class _Key(NamedTuple):
@@ -145,10 +151,9 @@ def _merge_rare(groups: dict[_Key, list[Sample]]) -> dict[_Key, list[Sample]]:
     return merged
 
 
-def _reason(key: _Key, samples: list[Sample], due_weight: int, info: RunInfo) -> FailureReason:
-    # An operation may have several samples, but must be counted once.
-    calls = {sample.call.invoked.index: sample.call for sample in samples}.values()
-    reason = FailureReason(kind=key.kind, operations=len(calls), share=total_weight(samples) / due_weight)
+def _reason(key: _Key, samples: list[Sample], share: float, info: RunInfo) -> FailureReason:
+    calls = calls_in(samples)
+    reason = FailureReason(kind=key.kind, operations=len(calls), share=share)
     if key.kind in ("timer", "not-sent", "refused", "error"):
         texts = Counter(map(_text_of, calls))
         [(reason.text, _)] = texts.most_common(1)

@@ -21,7 +21,7 @@ from chaosctl.analysis.facts.phases import AFTER, ALL, FaultPeriod
 from chaosctl.analysis.metrics import load as load_metric
 from chaosctl.analysis.metrics.clients import LatencyPercentile
 from chaosctl.analysis.metrics.consistency import checked_reads, lost_writes
-from chaosctl.analysis.metrics.demand import Demand, Slice, demand_of
+from chaosctl.analysis.metrics.demand import Demand, Slice, calls_in, demand_of
 from chaosctl.analysis.metrics.downtime import recoveries_of
 from chaosctl.analysis.metrics.latencies import latencies_by_slice, waited_ns
 from chaosctl.analysis.metrics.metric import Observed
@@ -107,7 +107,7 @@ def _finder_for(threshold: ThresholdResult) -> _Finder | None:
 
 def _unserved(_threshold: ThresholdResult, selection: Slice, recording: Recording) -> _Missed:
     samples = demand_of(recording).by_slice.get(selection, [])
-    calls = _distinct([sample.call for sample in samples if not sample.is_available(selection)])
+    calls = calls_in(sample for sample in samples if not sample.is_available(selection))
     return _Missed(calls, f"{_share(calls, selection, recording)} {_why_unavailable(calls)}")
 
 
@@ -128,9 +128,8 @@ def _slow(threshold: ThresholdResult, selection: Slice, recording: Recording) ->
     if percentile is None:
         return None
     is_weighted = recording.info.load.is_closed_loop
-    answers = [sample.call for sample in demand_of(recording).by_slice[selection] if sample.call.has_result]
-    timeouts_and_errors = percentile.counted
-    calls = [call for call in _distinct(answers) + timeouts_and_errors if waited_ns(call) > threshold.max * NS_PER_MS]
+    answers = [call for call in demand_of(recording).calls_of(selection) if call.has_result]
+    calls = [call for call in answers + percentile.counted if waited_ns(call) > threshold.max * NS_PER_MS]
     claim = f"{_share(calls, selection, recording)} took longer than {threshold.max:g} ms"
     return _Missed(
         calls, f"Without a rate, each operation is weighted by its duration. {claim}" if is_weighted else claim
@@ -141,18 +140,13 @@ def _of_type(threshold: ThresholdResult, selection: Slice, recording: Recording)
     demand = demand_of(recording)
     # Unlike a share, the count for the whole run includes the grace period.
     slices = [selection, selection._replace(phase=AFTER)] if selection.phase == ALL else [selection]
-    samples = chain.from_iterable(demand.by_slice.get(each, []) for each in slices)
-    due = _distinct([sample.call for sample in samples])
+    due = calls_in(chain.from_iterable(demand.by_slice.get(each, []) for each in slices))
     calls = [call for call in due if demand.result_of(call) == threshold.type]
     return _Missed(calls, f'{len(calls)} of {count_text(len(due), "operation")} ended as "{threshold.type}"')
 
 
 def _of_longest_outage(threshold: ThresholdResult, selection: Slice, recording: Recording) -> _Missed:
-    outages = outages_of(recording)
-    if threshold.fault:
-        counted = outages.counted_for_fault_name(threshold.fault, selection.region)
-    else:
-        counted = outages.counted_for_slice(selection)
+    counted = outages_of(recording).counted_for(selection, threshold.fault or "")
     longest = max(counted, key=lambda outage: outage.seconds)
     calls = [call for call in longest.missed if call.due_ns <= longest.end_ns and longest.start_ns <= call.ended_ns]
     noun = f"{longest.f} operation" if longest.f else "operation"
@@ -161,10 +155,10 @@ def _of_longest_outage(threshold: ThresholdResult, selection: Slice, recording: 
 
 
 def _after_faults(_threshold: ThresholdResult, _selection: Slice, recording: Recording) -> _Missed:
-    missed = []
+    missed: dict[int, Call] = {}  # Several recoveries may have the same operation.
     for recovery in recoveries_of(recording):
-        missed += [call for call in recovery.missed if call.due_ns >= recovery.start_ns]
-    calls = _distinct(missed)
+        missed |= {call.invoked.index: call for call in recovery.missed if call.due_ns >= recovery.start_ns}
+    calls = list(missed.values())
     claim = f"After the end of a fault, {count_text(len(calls), 'operation')} still failed or hung"
     return _Missed(calls, claim)
 
@@ -185,18 +179,12 @@ def _lost(_threshold: ThresholdResult, selection: Slice, recording: Recording) -
     writes = lost_writes(recording).writes
     indexes = {write.row_index for write in writes if selection.phase in (ALL, phases.phase_at(write.time_ns))}
     calls = [call for call in calls_of(recording) if any(row.index in indexes for row in call.rows)]
-    claim = f"The system lost what {count_text(len(calls), 'operation')} had written"
-    return _Missed(calls, claim)
-
-
-def _distinct(calls: Sequence[Call]) -> list[Call]:
-    return list({call.invoked.index: call for call in calls}.values())
+    return _Missed(calls, "The system lost what these operations had written")
 
 
 def _share(calls: Sequence[Call], selection: Slice, recording: Recording) -> str:
     """Return a text such as "40 of 200 operations", where 200 operations were due in the slice."""
-    due = _distinct([sample.call for sample in demand_of(recording).by_slice.get(selection, [])])
-    return f"{len(calls)} of {count_text(len(due), 'operation')}"
+    return f"{len(calls)} of {count_text(len(demand_of(recording).calls_of(selection)), 'operation')}"
 
 
 # What those operations have in common.

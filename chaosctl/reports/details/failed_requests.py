@@ -1,20 +1,21 @@
-"""Tells why operations were not served, in a table with a row for each reason.
+"""Counts the requests that failed, and tells why in a table with a row for each reason.
 
        whole run  during faults  reason
     142 (11.8 %)   140 (46.7 %)  timed out after `request_timeout`, 400 ms (default)
 
 The percentage is the availability that the reason has cost. The two columns count different operations, as their
-availabilities do. The whole run leaves out the grace period. During faults, an operation also counts as unavailable if
-its response had to wait for the end of the fault.
+availabilities do. A failure in the grace period costs none of the whole run. During faults, an operation also counts
+if its response had to wait for the end of the fault.
 
 The first screen of a report has no such table. It names a reason only if a default timeout is to blame.
 """
 
+from collections.abc import Sequence
 from http import HTTPStatus
 from math import isclose
 
 from chaosctl.analysis.facts.phases import ALL, FAULTS, PhaseName, Phases
-from chaosctl.analysis.metrics.demand import demand_of
+from chaosctl.analysis.metrics.demand import Slice, demand_of
 from chaosctl.analysis.metrics.failed_requests import NUMBER, FailureReason, failure_reasons
 from chaosctl.faults.fault import Fault
 from chaosctl.faults.link_faults import Bandwidth, Delay
@@ -24,6 +25,7 @@ from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.recording import Recording
 from chaosctl.recording.records import CANNOT_SERVE, NOT_SENT
 from chaosctl.recording.spans import merge_spans
+from chaosctl.reports.details.anomalies import found_anomalies
 from chaosctl.reports.wording.formatting import PHASE_LABELS
 from chaosctl.support.text import printable
 from chaosctl.support.units import END_OF_TIME
@@ -36,6 +38,27 @@ MIN_NOTABLE_COUNT = 5
 MAX_QUOTE_CHARS = 400
 
 TITLE = "Why requests were unavailable, and what that cost"
+
+
+def counted_requests(run: StoredRun) -> list[Call]:
+    """Return the requests that every format counts, so that the counts of one screen share their window.
+
+    These are the requests behind `availability`, because the healthy grace period would flatter the ratio. But failures
+    and damage are counted there too, so a run that has some of those counts all requests. So does a shrunk run, whose
+    screen gives that number as its size.
+    """
+    demand = demand_of(run.recording)
+    calls, before_grace = demand.calls, demand.calls_of(Slice())
+    has_failed_in_grace = sum(not call.is_in_time for call in calls) > sum(not call.is_in_time for call in before_grace)
+    has_damage = any(anomaly.damage for anomaly in found_anomalies(run))
+    return calls if has_failed_in_grace or has_damage or run.experiment.generated.is_shrunk else before_grace
+
+
+def failures_text(calls: Sequence[Call]) -> str:
+    """Return "3 of 20 requests failed", or "" if all of them succeeded in time."""
+    failed = [call for call in calls if not call.is_in_time]
+    have_timed_out = all(call.has_timed_out or call.error == "timeout" for call in failed)
+    return f"{len(failed)} of {len(calls)} requests {'timed out' if have_timed_out else 'failed'}" if failed else ""
 
 
 def reasons_by_phase(run: StoredRun) -> dict[PhaseName, list[FailureReason]]:

@@ -23,11 +23,10 @@ from chaosctl.recording.recording import Recording
 from chaosctl.reports.details.anomalies import failed_checks, found_anomalies
 from chaosctl.reports.details.tables import overall_value
 from chaosctl.reports.html.plots import LABEL_WIDTH, RIGHT_MARGIN, WIDTH, Scale
-from chaosctl.reports.screen.values import measured_text
 from chaosctl.reports.timeline.by_fault import FaultTimeline
 from chaosctl.reports.timeline.facts import roles_at
 from chaosctl.reports.timeline.outage_words import clients_text, outage_text
-from chaosctl.reports.timeline.shown_outages import counted_outages, outages_of_some_clients
+from chaosctl.reports.timeline.shown_outages import counted_outages, listed_outages
 from chaosctl.reports.wording.fault_text import affected_nodes, fault_clause
 from chaosctl.reports.wording.formatting import time_text
 from chaosctl.support.text import printable
@@ -162,22 +161,16 @@ def _damage_tracks(run: StoredRun, scale: Scale) -> Iterator[Track]:
 
 def _outage_tracks(run: StoredRun, scale: Scale) -> Iterator[Track]:
     """Yield the outages. Availability does not show one that ends before the clients time out."""
-    recording = run.recording
-    counted = counted_outages(recording)
-    episodes = [_Episode(*outage.span, [outage_text(recording, [outage])]) for outage in counted]
-    if counted:  # The longest one is the run's downtime, which has more digits if a threshold is near.
-        longest = max(range(len(counted)), key=lambda number: counted[number].seconds)
-        downtime = measured_text(run, "downtime", overall_value(run, "downtime"))
-        episodes[longest] = episodes[longest]._replace(labels=[downtime])
-    yield Track("outage", "downtime", _labelled_bars(episodes, scale))
-
-    episodes = []
-    for outage, homes in outages_of_some_clients(recording):
-        if outage not in counted:
-            length = outage_text(recording, [outage])
-            clients = clients_text(recording, outage.f, homes)
-            episodes.append(_Episode(*outage.span, [f"{length} for the {clients}", length]))
-    yield Track("partial-outage", "down for some clients", _labelled_bars(episodes, scale))
+    of_system, of_some = [], []
+    for listed in listed_outages(run.recording):
+        outage, length = listed.outage, outage_text(run, listed.outage)
+        episode = _Episode(outage.start_ns, listed.recovered_ns or outage.end_ns, [length])
+        if outage in counted_outages(run.recording):
+            of_system.append(episode)
+        else:
+            of_some.append(episode._replace(labels=[f"{length} for the {clients_text(run.recording, listed)}", length]))
+    yield Track("outage", "downtime", _labelled_bars(of_system, scale))
+    yield Track("partial-outage", "down for some clients", _labelled_bars(of_some, scale))
 
 
 # The layout.

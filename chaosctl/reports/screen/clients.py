@@ -18,16 +18,21 @@ from chaosctl.faults.wording import name_nodes
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.recording import Recording, cached_per_recording
 from chaosctl.reports.details.anomalies import failed_checks
-from chaosctl.reports.details.failed_requests import failures_at_startup, failures_without_fault
+from chaosctl.reports.details.failed_requests import (
+    counted_requests,
+    failures_at_startup,
+    failures_text,
+    failures_without_fault,
+)
 from chaosctl.reports.details.tables import overall_value
 from chaosctl.reports.screen.strip import has_many_faults
 from chaosctl.reports.screen.values import measured_text
-from chaosctl.reports.timeline.outage_words import outage_text
+from chaosctl.reports.timeline.outage_words import kinds_text, outage_text
 from chaosctl.reports.timeline.shown_outages import (
     ListedOutage,
     counted_outages,
-    cut_off_outages,
     faults_behind_downtime,
+    kinds_down_longest,
     longest_outage,
     outages_of_some_clients,
 )
@@ -56,8 +61,7 @@ def clients_clause(run: StoredRun) -> str:
 
 def _link_to_failures(recording: Recording) -> str:
     """The count is of all requests, so it must not seem to belong to an outage of only one kind or one side."""
-    longest = longest_outage(recording)
-    if longest and longest.f:
+    if kinds_down_longest(recording):
         return "; in all, "
     return "; " if _worse_local_outage(recording) else ", and "
 
@@ -88,20 +92,12 @@ def requests_clause(run: StoredRun) -> str:
 
 
 def _failures_clause(run: StoredRun) -> str:
-    """Count the requests behind the availability of the whole run, or all if only the grace period has failures.
-
-    Of a shrunk run we count all too, because its screen gives that number as its size.
-    """
-    demand = demand_of(run.recording)
-    samples = demand.by_slice.get(Slice(), [])
-    if run.experiment.generated.is_shrunk or all(sample.call.is_in_time for sample in samples):
-        samples = demand.samples
-    calls = {sample.call.invoked.index: sample.call for sample in samples}.values()
-    failed = [call for call in calls if not call.is_in_time]
-    if not failed:
-        return ""
-    have_timed_out = all(call.has_timed_out or call.error == "timeout" for call in failed)
-    return f"{len(failed)} of {len(calls)} requests {'timed out' if have_timed_out else 'failed'}"
+    calls = counted_requests(run)
+    clause = failures_text(calls)
+    # Without a failed check, the screen also has the availability, which leaves the grace period out.
+    if clause and not failed_checks(run) and len(calls) > len(demand_of(run.recording).calls_of(Slice())):
+        return f"{clause}, counting the grace period"
+    return clause
 
 
 def _exception_for(recording: Recording) -> str:
@@ -131,23 +127,23 @@ def outage_clause(run: StoredRun) -> str:
     if recording.info.load.is_scripted:
         return ""
     system, local = downtime_subject(recording), _worse_local_outage(recording)
-    longest = longest_outage(recording)
-    if longest is None:
-        return f"{system} stayed up, but {_local_outage_clause(recording, local)}" if local else ""
+    if not counted_outages(recording):
+        return f"{system} stayed up, but {_local_outage_clause(run, local)}" if local else ""
 
-    kind = f'for "{longest.f}" requests, ' if longest.f else ""
+    kinds = kinds_down_longest(recording)
+    kind = f"for {kinds_text(kinds)} requests, " if kinds else ""
     clause = f"{kind}{system} was down for {_length_of_longest_outage(run)}"
     if local is None:
         return clause
-    if local.outage.f not in ("", longest.f):
-        return f"{clause}, and {_local_outage_clause(recording, local)}"
-    return f"{clause}, and {_victims_of(recording, local)} for {outage_text(recording, [local.outage])}"
+    if local.kinds not in ([], kinds):
+        return f"{clause}, and {_local_outage_clause(run, local)}"
+    return f"{clause}, and {_victims_of(recording, local)} for {outage_text(run, local.outage)}"
 
 
-def _local_outage_clause(recording: Recording, local: ListedOutage) -> str:
+def _local_outage_clause(run: StoredRun, local: ListedOutage) -> str:
     verb = "had to wait for" if all(call.is_in_time for call in local.outage.missed) else "had an outage of"
-    kind = f' for "{local.outage.f}" requests' if local.outage.f else ""
-    return f"{_victims_of(recording, local)} {verb} {outage_text(recording, [local.outage])}{kind}"
+    kind = f" for {kinds_text(local.kinds)} requests" if local.kinds else ""
+    return f"{_victims_of(run.recording, local)} {verb} {outage_text(run, local.outage)}{kind}"
 
 
 def _victims_of(recording: Recording, local: ListedOutage) -> str:
@@ -197,7 +193,7 @@ def _lost_seconds(period: DegradedPeriod) -> float:
 
 def _is_of_minority(recording: Recording, outage: OutageEstimate) -> bool:
     has_sides = recording.info.has_quorum and bool(Phases.of(recording).named_sides)
-    return has_sides and outage in cut_off_outages(recording)
+    return has_sides and any(map(outages_of(recording).is_cut_off, outage.missed))
 
 
 def _length_of_longest_outage(run: StoredRun) -> str:

@@ -150,10 +150,9 @@ def _late_faults(recording: Recording) -> Iterator[str]:
 def _waiting_requests(run: StoredRun) -> str:
     """Explain why the strip and the availability during faults are worse than the number of failed requests."""
     demand = demand_of(run.recording)
-    if not any(sample.has_waited for sample in demand.samples):
+    waited = [call for call in demand.calls if demand.result_of(call) == "after-fault"]
+    if not waited:
         return ""
-    late = [sample for sample in demand.samples if sample.is_censored and sample.call.is_in_time]
-    waited = {sample.call.invoked.index for sample in late if sample.has_waited or demand.is_affected(sample.call)}
     if failed_checks(run):  # There is no table.
         return f"{count_text(len(waited), 'request')} hung until the fault ended, and then succeeded."
     return f'{count_text(len(waited), "request")} succeeded only after the fault; "whole run" counts them.'

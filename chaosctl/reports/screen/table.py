@@ -18,7 +18,8 @@ from chaosctl.reports.details.tables import overall_value
 from chaosctl.reports.screen.blocks import ValueTable
 from chaosctl.reports.screen.clients import downtime_subject
 from chaosctl.reports.screen.values import PHASE_HEADINGS, measured_text
-from chaosctl.reports.timeline.shown_outages import longest_outage
+from chaosctl.reports.timeline.outage_words import kinds_text
+from chaosctl.reports.timeline.shown_outages import kinds_down_longest
 from chaosctl.support.text import printable
 
 METRICS_BY_PHASE = ("availability", "latency-p50", "latency-p95")
@@ -48,9 +49,8 @@ def table_of(run: StoredRun) -> ValueTable | None:
 
 
 def _meaning_of_downtime(recording: Recording) -> str:
-    longest = longest_outage(recording)
-    if longest and longest.f:
-        return f'longest outage for "{longest.f}"'
+    if kinds := kinds_down_longest(recording):
+        return f"longest outage for {kinds_text(kinds)}"
     return f"longest outage of {downtime_subject(recording)}"
 
 

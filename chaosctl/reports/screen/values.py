@@ -5,7 +5,7 @@ from chaosctl.analysis.verdict.thresholds import region_of, threshold_of
 from chaosctl.recording.files.measurements import MeasuredValue
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.files.verdict_document import ThresholdResult
-from chaosctl.reports.wording.numbers import at_least_text, bounds_text, value_text
+from chaosctl.reports.wording.numbers import at_least_text, bounds_text
 
 NOT_MEASURED = "not measured"
 
@@ -17,8 +17,10 @@ def measured_text(run: StoredRun, metric: str, measured: MeasuredValue | Thresho
 
     If a threshold has got the value of the worst region, the text names it, as in "3.01–3.05 s in west".
     """
-    text = _number_text(run, metric, measured)
-    if text and isinstance(measured, ThresholdResult) and (region := _worst_region(run, measured)):
+    if measured is None or measured.value is None or run.metrics is None:
+        return ""
+    text = number_text(run, metric, measured, run.metrics[metric].unit if metric in run.metrics else "")
+    if isinstance(measured, ThresholdResult) and (region := _worst_region(run, measured)):
         return f"{text} in {region}"
     return text
 
@@ -42,17 +44,13 @@ def _worst_region(run: StoredRun, threshold: ThresholdResult) -> str:
     return region if measured and measured.bounds == threshold.bounds else ""
 
 
-def _number_text(run: StoredRun, metric: str, measured: MeasuredValue | ThresholdResult | None) -> str:
-    if measured is None or measured.value is None or run.metrics is None:
-        return ""
-    unit = run.metrics[metric].unit if metric in run.metrics else ""
+def number_text(run: StoredRun, metric: str, measured: MeasuredValue | ThresholdResult, unit: str) -> str:
+    """Return a value, with the digits that the thresholds on its metric need. The run need not have ended."""
     thresholds = [each for each in run.thresholds if each.metric == metric]
     limits = [limit for each in thresholds for limit in (each.min, each.max) if limit is not None]
-    bounds = measured.bounds
+    value = measured.value or 0
     if isinstance(measured, MeasuredValue) and metric == "availability" and measured.is_lower_bound:
-        return bounds_text((measured.value, measured.extra["at_most"]), unit, limits)
+        return bounds_text((value, measured.extra["at_most"]), unit, limits)
     if measured.is_lower_bound:
-        return at_least_text(min(bounds, default=measured.value), unit, limits)
-    if not bounds:
-        return value_text(measured.value, unit, limits)
-    return bounds_text(bounds, unit, limits)
+        return at_least_text(min(measured.bounds, default=value), unit, limits)
+    return bounds_text(measured.bounds or (value, value), unit, limits)

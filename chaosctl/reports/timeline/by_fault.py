@@ -138,7 +138,7 @@ def fault_timeline_of(run: StoredRun) -> FaultTimeline | None:
         entry = TimelineEntry(
             number=number,
             faults=group.faults,
-            cells=_cells(recording, group, not_tried),
+            cells=_cells(run, group, not_tried),
             action=_action(recording, group.faults),
             is_blamed=is_blamed,
             has_failed_to_recover=_has_failed_to_recover(recording, group),
@@ -200,28 +200,28 @@ def _has_failed_to_recover(recording: Recording, group: _FaultGroup) -> bool:
     return any(group.start_ns <= event.since_ns < group.until_ns for event in events_of(recording, NotRecovered))
 
 
-def _cells(recording: Recording, group: _FaultGroup, not_tried: Container[str]) -> StepRow:
+def _cells(run: StoredRun, group: _FaultGroup, not_tried: Container[str]) -> StepRow:
     """Return what the table says of a group. `not_tried` has the names of the faults that tested nothing."""
     if group.step:
-        cells = step_row(recording, group.step)
+        cells = step_row(run, group.step)
     else:
-        gave_up = _has_failed_to_recover(recording, group)
-        cells = _timed_row(recording, group.faults[0], group.until_ns, gave_up=gave_up)
+        gave_up = _has_failed_to_recover(run.recording, group)
+        cells = _timed_row(run, group.faults[0], group.until_ns, gave_up=gave_up)
     if all(fault.row.name in not_tried for fault in group.faults):
         return cells._replace(recovery="not tried: no effect")
     return cells
 
 
-def _timed_row(recording: Recording, fault: FaultPeriod, until_ns: int, *, gave_up: bool) -> StepRow:
+def _timed_row(run: StoredRun, fault: FaultPeriod, until_ns: int, *, gave_up: bool) -> StepRow:
     """Return the row of a fault after which the run did not wait for a recovery.
 
     We cannot claim that the system recovered, so the last column says how many of the later operations were served.
     """
-    later = calls_between(recording, fault.end_ns, until_ns)
+    later = calls_between(run.recording, fault.end_ns, until_ns)
     served = f"{sum(call.is_in_time for call in later)} of {len(later)} succeeded" if later else ""
     afterwards = "not recovered" if gave_up else served
     at = seconds_text(fault.start_ns)
-    return StepRow(printable(fault.row.name), at, effect_text(recording, [fault], until_ns), afterwards)
+    return StepRow(printable(fault.row.name), at, effect_text(run, [fault], until_ns), afterwards)
 
 
 def _action(recording: Recording, faults: Sequence[FaultPeriod]) -> str:

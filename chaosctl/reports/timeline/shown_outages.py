@@ -1,4 +1,4 @@
-"""Chooses the outages that a report shows.
+"""The outages that a report shows. Every format takes their length, their end and their victims from here.
 
 An outage may hit the whole system, or only some clients. We identify clients by their *home*, which is the node or the
 region to which they belong even after a failover. Suppose that a partition isolates the leader n2:
@@ -7,6 +7,8 @@ region to which they belong even after a failover. Suppose that a partition isol
     1.00 s for the clients of n2    is only listed, because these clients were cut off from the side that went on
 """
 
+from bisect import bisect_left
+from collections import Counter
 from collections.abc import Collection
 from operator import attrgetter
 from typing import NamedTuple
@@ -16,8 +18,11 @@ from chaosctl.analysis.findings.blame import last_fault_before
 from chaosctl.analysis.findings.losses import faults_between
 from chaosctl.analysis.metrics.degradation import degraded_periods
 from chaosctl.analysis.metrics.demand import Slice, demand_of
+from chaosctl.analysis.metrics.downtime import downtime_of
 from chaosctl.analysis.metrics.outage_estimate import OutageEstimate, notable_outages
 from chaosctl.analysis.metrics.outages import outages_of
+from chaosctl.recording.calls import workload_calls
+from chaosctl.recording.files.measurements import MeasuredValue
 from chaosctl.recording.recording import Recording, cached_per_recording
 from chaosctl.support.units import END_OF_TIME
 
@@ -31,23 +36,33 @@ class ListedOutage(NamedTuple):
     outage: OutageEstimate
     homes: Collection[str]
     """Empty for all clients. During a partition, even an outage of the system has homes: the side that counts."""
+    kinds: list[str]
+    """The kinds of operation that were down. It is empty unless another kind stayed up."""
+    recovered_ns: int | None
+    """The time of the response that ended it, or None if these clients got none."""
 
 
 @cached_per_recording
 def listed_outages(recording: Recording) -> list[ListedOutage]:
-    """Return the outages that a timeline shows.
+    """Return the outages that count for the downtime, and then those of only some clients."""
+    outages = outages_of(recording)
+    listed = []
+    for outage in counted_outages(recording):
+        cut_off = outages.isolated.homes_at(outage.start_ns)
+        listed.append(_listed(recording, outage, outages.homes - cut_off if cut_off else ()))
+    return listed + outages_of_some_clients(recording)
 
-    The clients of a side or a node get a line only if other lines leave out much of their failures. We go from large
-    groups to small ones: the system, each side of a partition, and each home. So if a partition cuts off n4 and n5,
-    their side gets a line, which leaves nothing to tell about the clients of n4 alone.
+
+@cached_per_recording
+def outages_of_some_clients(recording: Recording) -> list[ListedOutage]:
+    """Return the outages that hit only the clients of one side or one home, and not the whole system.
+
+    These clients get a line only if other lines leave out much of their failures. We go from large groups to small
+    ones: the system, each side of a partition, and each home. So if a partition cuts off n4 and n5, their side gets a
+    line, which leaves nothing to tell about the clients of n4 alone.
     """
     outages = outages_of(recording)
-    phases = demand_of(recording).phases
-    listed: list[ListedOutage] = []
-    for outage in notable_outages(outages.of_system):
-        cut_off = outages.isolated.homes_at(outage.start_ns)
-        listed.append(ListedOutage(outage, outages.homes - cut_off if cut_off else ()))
-
+    listed = []
     told: set[int] = set()  # The unserved operations that some line covers.
     for outage in outages.of_system:
         if outage.seconds:
@@ -55,7 +70,7 @@ def listed_outages(recording: Recording) -> list[ListedOutage]:
     for period in degraded_periods(recording):
         told.update(call.invoked.index for call in period.unserved)
 
-    groups = [(side.homes, outages.of_side(side)) for side in phases.sides]
+    groups = [(side.homes, outages.of_side(side)) for side in demand_of(recording).phases.sides]
     for home in sorted(outages.homes):
         one_home = frozenset([home])
         groups.append((one_home, outages.of_clients(one_home)))
@@ -63,30 +78,38 @@ def listed_outages(recording: Recording) -> list[ListedOutage]:
         for outage in notable_outages(of_group):
             missed = {call.invoked.index for call in outage.missed}
             if len(missed - told) > MIN_UNTOLD_SHARE * len(missed):
-                listed.append(ListedOutage(outage, homes))
+                listed.append(_listed(recording, outage, homes))
                 told |= missed
     return listed
 
 
-def outages_of_some_clients(recording: Recording) -> list[ListedOutage]:
-    """Return the listed outages that hit only the clients of one side or one home, and not the whole system."""
-    of_system = outages_of(recording).of_system
-    return [listed for listed in listed_outages(recording) if listed.outage not in of_system]
-
-
-def cut_off_outages(recording: Recording) -> list[OutageEstimate]:
-    is_cut_off = outages_of(recording).is_cut_off
-    return [outage for outage, _homes in outages_of_some_clients(recording) if any(map(is_cut_off, outage.missed))]
-
-
+@cached_per_recording
 def counted_outages(recording: Recording) -> list[OutageEstimate]:
     """Return the outages that count for the system's downtime, except those that are too short to list."""
-    all_operations = Slice()
-    return notable_outages(outages_of(recording).counted_for_slice(all_operations))
+    return notable_outages(outages_of(recording).counted_for_slice(Slice()))
 
 
+@cached_per_recording
 def longest_outage(recording: Recording) -> OutageEstimate | None:
     return max(counted_outages(recording), key=attrgetter("seconds"), default=None)
+
+
+def kinds_down_longest(recording: Recording) -> list[str]:
+    """Return the `kinds` of the system's longest outage."""
+    longest = longest_outage(recording)
+    return next((listed.kinds for listed in listed_outages(recording) if listed.outage is longest), [])
+
+
+def length_of(recording: Recording, outage: OutageEstimate) -> MeasuredValue:
+    """Return the bounds of an outage. Those of the system's longest one are the run's `downtime`.
+
+    Several estimates may describe one outage, such as that of all requests, and that of a fault. They share its span.
+    """
+    counted = counted_outages(recording)
+    index = bisect_left(counted, outage.start_ns, key=attrgetter("start_ns"))
+    whole = counted[index] if index < len(counted) and counted[index].span == outage.span else outage
+    estimates = outages_of(recording).counted_for_slice(Slice()) if whole is longest_outage(recording) else [whole]
+    return downtime_of(estimates, demand_of(recording).phases)
 
 
 def faults_behind_downtime(recording: Recording) -> list[FaultPeriod]:
@@ -102,3 +125,33 @@ def faults_behind_downtime(recording: Recording) -> list[FaultPeriod]:
     since_ns = min(last.start_ns, outage.earliest_start_ns)
     suspects = demand_of(recording).phases.faults_begun_within(since_ns, last.start_ns)
     return [fault for fault in faults_between(recording, 0, END_OF_TIME) if fault in suspects]
+
+
+def _listed(recording: Recording, outage: OutageEstimate, homes: Collection[str]) -> ListedOutage:
+    # An open outage ends only because the load does. After a partition, the other side may get the first response.
+    has_recovered = outage.is_end_observed and not outage.is_open
+    if homes:
+        has_recovered &= any((home, outage.latest_end_ns) in _responses(recording) for home in homes)
+    recovered_ns = outage.latest_end_ns if has_recovered else None
+    return ListedOutage(outage, homes, _kinds_down(recording, outage, homes), recovered_ns)
+
+
+@cached_per_recording
+def _responses(recording: Recording) -> set[tuple[str, int]]:
+    return {(call.home, call.ended_ns) for call in workload_calls(recording) if call.has_result}
+
+
+def _kinds_down(recording: Recording, outage: OutageEstimate, homes: Collection[str]) -> list[str]:
+    """Return the kinds that were down while another stayed up: most of its requests succeeded within the outage.
+
+    That an estimate rests on one kind does not show this, because one success of another kind is enough for that.
+    """
+    if not outage.f:
+        return []
+    calls = demand_of(recording).calls
+    first, stop = (bisect_left(calls, time_ns, key=attrgetter("due_ns")) for time_ns in outage.span)
+    during = [call for call in calls[first:stop] if not homes or call.home in homes]
+    sent = Counter(call.kind for call in during)
+    served = Counter(call.kind for call in during if call.is_in_time and call.ended_ns <= outage.end_ns)
+    up = {kind for kind, count in sent.items() if 2 * served[kind] > count} - {outage.f}
+    return sorted({outage.f, *sent} - up) if up else []

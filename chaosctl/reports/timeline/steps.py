@@ -10,19 +10,22 @@ Each row says what the clients saw from the start of a fault until the recovery:
 from bisect import bisect_left
 from collections import Counter, defaultdict
 from collections.abc import Sequence
-from typing import NamedTuple
+from operator import attrgetter
+from typing import NamedTuple, get_args
 
 from chaosctl.analysis.facts.leadership import leader_failures, terms_of
 from chaosctl.analysis.facts.phases import FaultPeriod
 from chaosctl.analysis.facts.steps import RecordedStep
-from chaosctl.analysis.metrics.demand import demand_of
+from chaosctl.analysis.metrics.demand import Result, demand_of
+from chaosctl.analysis.metrics.outage_estimate import notable_outages
 from chaosctl.analysis.metrics.outages import outages_of
 from chaosctl.recording.calls import Call, calls_of
 from chaosctl.recording.event_types.runner import NotRecovered
 from chaosctl.recording.events import events_of
+from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.recording import Recording, cached_per_recording
 from chaosctl.reports.timeline.outage_words import outage_text
-from chaosctl.reports.wording.formatting import join_nonempty, seconds_text
+from chaosctl.reports.wording.formatting import SLICE_LABELS, join_nonempty, seconds_text
 from chaosctl.support.text import printable
 from chaosctl.support.units import END_OF_TIME
 
@@ -36,19 +39,15 @@ class StepRow(NamedTuple):
     recovery: str
 
 
-CLIENT_RESULTS = ("ok", "rejected", "late", "failed", "indeterminate")
-"""What a client can see, in display order.
-
-"rejected" is a valid rejection, by a rule of the application. "late" is a response after the timeout. A
-"failed" operation had no effect, and an "indeterminate" operation may or may not have had one.
-"""
+RESULT_WORDS = SLICE_LABELS | {"refused": "rejected", "after-fault": "waited", "late": "late"}
+"""The results of the metric `operations`, in words that are short enough for a row."""
 
 
 def step_headings(recording: Recording) -> StepRow:
     return StepRow("fault", "at", "clients saw" if recording.info.load.has_clients else "election", "afterwards")
 
 
-def step_row(recording: Recording, step: RecordedStep) -> StepRow:
+def step_row(run: StoredRun, step: RecordedStep) -> StepRow:
     start_ns = step.faults[0].start_ns
     end_ns = max(fault.end_ns for fault in step.faults)
     waited = seconds_text(step.end.time - end_ns)
@@ -56,8 +55,8 @@ def step_row(recording: Recording, step: RecordedStep) -> StepRow:
     return StepRow(
         fault=printable(step.end.fault),
         at=seconds_text(start_ns),
-        effect=effect_text(recording, step.faults, step.end.time),
-        recovery=f"recovered within {waited}" if has_recovered(recording, step) else failure,
+        effect=effect_text(run, step.faults, step.end.time),
+        recovery=f"recovered within {waited}" if has_recovered(run.recording, step) else failure,
     )
 
 
@@ -66,12 +65,13 @@ def has_recovered(recording: Recording, step: RecordedStep) -> bool:
     return step.end.has_recovered and step.end.time < _unreadable_since_ns(recording)
 
 
-def effect_text(recording: Recording, faults: Sequence[FaultPeriod], until_ns: int) -> str:
+def effect_text(run: StoredRun, faults: Sequence[FaultPeriod], until_ns: int) -> str:
     """Say what clients saw from the start of these faults until that time, and who took over."""
+    recording = run.recording
     calls = calls_between(recording, faults[0].start_ns, until_ns)
-    results = results_text(calls) if recording.info.load.has_clients else ""
-    down = outage_text(recording, outages_of(recording).counted_for_faults(faults))
-    downtime = f"down {down}" if down else ""
+    results = _results_text(recording, calls) if recording.info.load.has_clients else ""
+    outages = notable_outages(outages_of(recording).counted_for_faults(faults))
+    downtime = f"down {outage_text(run, max(outages, key=attrgetter('seconds')))}" if outages else ""
     return join_nonempty("; ", downtime, results, _leaders_text(recording, faults[-1], until_ns))
 
 
@@ -149,17 +149,8 @@ def ineffective_faults(recording: Recording) -> dict[str, str]:
     return reasons
 
 
-def results_text(calls: list[Call]) -> str:
+def _results_text(recording: Recording, calls: list[Call]) -> str:
     """Count calls by their result: "31 ok, 4 failed"."""
-    if not calls:
-        return "no operation"
-    counts = Counter(map(_client_result, calls))
-    return ", ".join(f"{counts[result]} {result}" for result in CLIENT_RESULTS if counts[result])
-
-
-def _client_result(call: Call) -> str:
-    if not call.has_result:
-        return "failed" if call.outcome == "fail" else "indeterminate"
-    if not call.is_in_time:
-        return "late"
-    return "ok" if call.outcome == "ok" else "rejected"
+    counts = Counter(map(demand_of(recording).result_of, calls))
+    results = [result for result in get_args(Result) if counts[result]]
+    return ", ".join(f"{counts[result]} {RESULT_WORDS.get(result, result)}" for result in results) or "no operation"

@@ -98,7 +98,7 @@ def test_table_bar_and_timeline_give_an_outage_the_same_length(store, calls_ms):
     length = next(row[-1] for row in screen_of(run).table.rows if row[0] == "downtime")
     assert tracks_of(run, None, SCALE)[-1].bars[0].label == length
     # The table also allows for a longer outage in a gap without requests, so only its upper bound may be higher.
-    assert f" {length.partition('–')[0]}" in next(facts_about_clients(run.recording)).text
+    assert f" {length.partition('–')[0]}" in next(facts_about_clients(run)).text
 
 
 @pytest.mark.rows(quick=1)

@@ -226,7 +226,7 @@ def test_an_isolated_minority_is_not_said_to_lose_only_one_kind_of_operation(sim
         system = {{ pattern = "raft", nodes = 5 }}
         faults = [{{ kind = "partition", groups = [["minority"], ["rest"]], at = "2s", duration = "5s" }}]
     """)
-    outage, homes = max(outages_of_some_clients(run.recording), key=lambda listed: listed.outage.seconds)
+    outage, homes, *_ = max(outages_of_some_clients(run.recording), key=lambda listed: listed.outage.seconds)
     assert 4 < outage.seconds < 6
     assert len(homes) == 2
     assert not outage.f

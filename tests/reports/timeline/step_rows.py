@@ -1,6 +1,9 @@
 """The rows that a report has for the steps of a recording."""
 
+from pathlib import Path
+
 from chaosctl.analysis.facts.steps import recorded_steps
+from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.recording import Recording
 from chaosctl.reports.timeline.steps import StepRow, ineffective_faults, step_row
 
@@ -8,4 +11,5 @@ from chaosctl.reports.timeline.steps import StepRow, ineffective_faults, step_ro
 def step_rows(recording: Recording) -> list[StepRow]:
     """Return a row for each step that had an effect."""
     ineffective = ineffective_faults(recording)
-    return [step_row(recording, step) for step in recorded_steps(recording) if step.end.fault not in ineffective]
+    run = StoredRun(Path(), {}, recording, verdict=None, metrics=None)
+    return [step_row(run, step) for step in recorded_steps(recording) if step.end.fault not in ineffective]
