@@ -1,5 +1,6 @@
 """Reads what reports print, for tests of facts. Only the golden screens in screens/ pin sentences."""
 
+import html
 import re
 from math import inf
 from pathlib import Path
@@ -43,6 +44,11 @@ def report_of(run, *options, columns=100, encoding="utf-8"):
 def unwrapped(text):
     """Return a text without its layout."""
     return " ".join(text.split())
+
+
+def visible_words(markup, hidden="style|script|svg"):
+    """Return the text of a page, without that of the `hidden` elements."""
+    return unwrapped(html.unescape(re.sub(rf"(?s)<({hidden}).*?</\1>|<[^>]*>", " ", markup)))
 
 
 def cell_of(run, metric, heading="whole run"):

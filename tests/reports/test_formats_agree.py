@@ -1,6 +1,5 @@
 """Every format of a run has the words and the numbers of its screen. The experiments are drawn at random."""
 
-import html
 import re
 from random import Random
 from xml.etree import ElementTree as ET
@@ -17,6 +16,7 @@ from chaosctl.reports.html.tracks import tracks_of
 from chaosctl.reports.screen.blocks import ValueTable
 from chaosctl.reports.screen.of_run import screen_of
 from chaosctl.reports.screen.table import NO_VALUE
+from tests.reports.printed import unwrapped, visible_words
 
 pytestmark = pytest.mark.thorough
 
@@ -50,14 +50,6 @@ def draw_experiment(seed):
     return text, thresholds
 
 
-def words(text):
-    return " ".join(text.split())
-
-
-def visible_words(markup):
-    return words(html.unescape(re.sub(r"(?s)<(style|script|svg).*?</\1>|<[^>]*>", " ", markup)))
-
-
 @pytest.mark.rows(ci=4)
 @pytest.mark.parametrize("seed", range(24))
 def test_all_formats_agree_with_the_screen(simulated, seed):
@@ -72,12 +64,12 @@ def test_all_formats_agree_with_the_screen(simulated, seed):
     suite = ET.fromstring(junit.render([run], {}))  # noqa: S314 - our own document.
     texts = {
         "HTML": visible_words(page.render(run)),
-        "Markdown": words(re.sub(r"\\(\S)", r"\1", markdown.render(run))),
-        "JUnit": words(" ".join(suite.itertext())),
+        "Markdown": unwrapped(re.sub(r"\\(\S)", r"\1", markdown.render(run))),
+        "JUnit": unwrapped(" ".join(suite.itertext())),
     }
     for name, shown in texts.items():
         for row in [(screen.headline.label,), (screen.answer,), *rows]:
-            assert words(" ".join(row)) in shown, name
+            assert unwrapped(" ".join(row)) in shown, name
 
     summary = document.summary_json(run)
     assert (summary["answer"], [tuple(line.values()) for line in summary["gate"]]) == (screen.answer, screen.gate)

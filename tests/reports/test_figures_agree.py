@@ -1,0 +1,179 @@
+"""An outage, a count of requests and a count of lost writes each have one value, wherever a user reads them.
+
+The experiments are drawn at random, and the figures are read back from the text of each format.
+"""
+
+import re
+from random import Random
+from xml.etree import ElementTree as ET
+
+import msgspec
+import pytest
+
+from chaosctl.analysis.metrics import measure_all
+from chaosctl.analysis.verdict.decide import judge
+from chaosctl.experiment.model import ExpectTable
+from chaosctl.play.engine import ShownRun
+from chaosctl.play.picture import Painter
+from chaosctl.play.results import client_card
+from chaosctl.recording.files.recorder import Rows
+from chaosctl.reports.ci import junit, markdown
+from chaosctl.reports.details.failed_requests import reasons_by_phase
+from chaosctl.reports.html import page
+from tests.analysis.metrics.run_builder import RunBuilder
+from tests.conftest import plan_of
+from tests.reports.printed import first_screen, report_of, unwrapped, visible_words
+
+pytestmark = pytest.mark.thorough
+
+SYSTEMS = (
+    ('pattern = "raft", nodes = 3', "leader", ""),
+    ('pattern = "primary-backup", options = { mode = "asynchronous", failover = "automatic" }', "leader", ""),
+    ('pattern = "split-brain"', "leader", ""),
+    ('pattern = "single"', "n1", ""),
+    ('pattern = "multi-paxos", nodes = 3', "leader", ""),
+    ('pattern = "eventual"', "n1", ', kind = "set"'),
+    ('pattern = "primary-backup", options = { mode = "synchronous", failover = "automatic" }', "leader", ""),
+)
+
+LENGTH = r"((?:≥ )?[\d.]+(?:–[\d.]+)? s)"
+TIME = r"([\d.]+ s)"
+DOWNTIME = rf"(?:was down for|downtime was|longest outage \D+|downtime < 1ms) {LENGTH}"
+FAILURES = r"(\d+) of (\d+) requests (?:failed|timed out)"
+LOST = r"(\d+) (?:acknowledged writes? (?:\w+ )?lost|writes? that \w+ later lost|of \d+ elements \w+ lost)"
+SUCCESSES = ("ok", "correctly rejected", "completed after the fault")
+FAILED = ("failed", "indeterminate", "completed too late", "not sent")
+
+
+def draw_experiment(seed):
+    random = Random(seed)
+    system, target, kind = SYSTEMS[seed % len(SYSTEMS)]
+    faults = [f'kind = "crash", target = "{target}"', f'kind = "pause", target = "{target}"']
+    if "single" not in system:
+        faults += 2 * [f'kind = "partition", groups = [["{target}"], ["rest"]]']
+    return f"""
+        seed = {seed}
+        duration = "1500ms"
+        grace = "500ms"
+        system = {{ {system} }}
+        workload = {{ rate = {random.choice([40, 70])}, timeout = "{random.choice([150, 400])}ms"{kind} }}
+        faults = [{{ {random.choice(faults)}, at = "600ms", duration = "{random.randint(400, 900)}ms" }}]
+        expect.thresholds = {random.choice([[], ["downtime < 1ms"]])}
+    """
+
+
+def texts_of(run):
+    suite = ET.fromstring(junit.render([run], {}))  # noqa: S314 - our own document.
+    return {
+        "terminal": unwrapped(first_screen(run)),
+        "report": unwrapped(report_of(run, "--all")),
+        "HTML": visible_words(page.render(run), hidden="style|script"),
+        "Markdown": unwrapped(re.sub(r"\\(\S)", r"\1", markdown.render(run))),
+        "JUnit": unwrapped(" ".join([*suite.itertext(), *(each.get("message", "") for each in suite.iter())])),
+    }
+
+
+def text_of_game(experiment, run):
+    """Return the timeline and the clients' card that `play` shows at the end of this run."""
+    recording, plan = run.recording, plan_of(experiment)
+    rows = Rows(list(recording.operations), list(recording.events), list(recording.faults), [])
+    end_ns = recording.info.end_ns
+    timeline = Painter(plan, recording.info).picture(rows, end_ns, span_ns=end_ns).timeline
+    card = client_card(ShownRun(plan, recording.info, rows, {}, None), end_ns)
+    return " ".join([*(f"{line.time_ns / 1e9:.3f} s {line.text}" for line in timeline), card.failed_requests])
+
+
+def the_only(pattern, texts):
+    """Return the one value that all formats have wherever they have the pattern, or None if none has it."""
+    found = {name: set(re.findall(pattern, text)) for name, text in texts.items()}
+    first, *others = found.values()
+    assert len(first) <= 1, found
+    assert all(other == first for other in others), found
+    return min(first, default=None)
+
+
+@pytest.mark.rows(ci=3)
+@pytest.mark.parametrize("seed", range(56))
+def test_each_figure_has_one_value_in_all_formats(simulated, seed):
+    experiment = draw_experiment(seed)
+    run = simulated(experiment)
+    texts, game = texts_of(run), text_of_game(experiment, run)
+    assert_outages_agree(texts, game)
+    assert_requests_agree(texts, game, run)
+    lost = run.metrics.find("lost-writes")
+    assert int(the_only(LOST, texts) or 0) == (lost.value if lost else 0)
+
+
+def assert_outages_agree(texts, game):
+    bars = re.findall(rf"{LENGTH}(?: for the [^.]*?)?, from {TIME} to {TIME}", texts["HTML"])
+    drawn = {(start, length) for length, start, _end in bars}
+    outage = rf"{TIME} (?:clients|\")[^.]*? see an outage of {LENGTH}"
+    assert set(re.findall(outage, texts["report"])) == set(re.findall(outage, texts["HTML"])) == drawn
+    assert set(re.findall(outage, texts["Markdown"])) <= drawn  # It has no timeline after a failed check.
+    assert set(re.findall(outage, game)) <= drawn  # It has room only for the last lines.
+    for text in [*texts.values(), game]:
+        assert set(re.findall(rf"{TIME} the outage ends", text)) <= {end for *_, end in bars}
+
+    downtime = the_only(DOWNTIME, texts)
+    if "was down for" in texts["terminal"]:
+        assert downtime in {length for length, *_ in bars}
+
+
+def assert_requests_agree(texts, game, run):
+    failed, total = map(int, the_only(FAILURES, texts) or (0, 0))
+    legend = re.search(r"((?:\d+ [a-z ]+)+)available within the timeout", texts["HTML"])[1]
+    counts = {label: int(count) for count, label in re.findall(r"(\d+) ([a-z ]+) ", legend)}
+    assert sum(counts.get(label, 0) for label in FAILED) == failed
+    assert sum(map(int, re.findall(r"(\d+) of \d+ requests", game))) == failed
+    assert sum(run.metrics.find("operations", type=each).value for each in ("fail", "info", "late")) == failed
+    if failed:
+        assert sum(counts.get(label, 0) for label in SUCCESSES) == total - failed
+        reasons = reasons_by_phase(run)["all"]
+        assert sum(reason.operations for reason in reasons) == failed
+
+
+def test_an_outage_of_reads_and_writes_names_neither(simulated):
+    run = simulated("""
+        seed = 1
+        duration = "4s"
+        grace = "200ms"
+        workload = { rate = 200, timeout = "1s", regions = ["east", "west"] }
+        disk.sync = "1ms"
+        faults = [{ kind = "crash", target = "leader", at = "3s" }]
+        system = { pattern = "primary-backup", nodes = 2, options = { mode = "synchronous", failover = "automatic" } }
+        network = { regions = { east = ["n1"], west = ["n2"] }, round_trips = { east.west = "30ms" } }
+    """)
+    failed = {row.f for row in run.recording.operations if row.type == "info"}
+    assert failed >= {"read", "write"}
+    report = unwrapped(report_of(run))
+    assert "was down for" in report
+    assert not re.search(r'"(read|write|cas)"', report)
+
+
+@pytest.mark.conformance
+def test_the_count_of_requests_includes_every_write_that_is_counted_as_lost(simulated):
+    run = simulated("""
+        seed = 1
+        duration = "300ms"
+        grace = "2s"
+        system = { pattern = "eventual", nodes = 3, options = { handoff = false } }
+        network = { latency = "5ms", links = [{ from = "replica", to = "replica", latency = "100ms" }] }
+        workload = { clients = 3, options = { keys = 1 } }
+        faults = [{ kind = "crash", target = "all", at = "100ms", restart_after = "100ms" }]
+        expect = { checks = ["read-your-writes"], thresholds = ["lost-writes <= 5000"] }
+    """)
+    screen = unwrapped(first_screen(run))
+    sent = [row for row in run.recording.operations if row.type == "invoke" and not (row.probe or row.final)]
+    assert int(re.search(LOST, screen)[1]) < int(re.search(FAILURES, screen)[2]) == len(sent)
+
+
+def test_what_only_a_standby_lacks_is_not_counted_as_lost(store):
+    builder = RunBuilder(3, pattern="", workload="g-set", end_ms=5000, leader_event=None, subject_kind="service")
+    for element in range(10):
+        builder.call(100 + 10 * element, 5, node="n1", f="add", value=element)
+    for number, (node, size) in enumerate([("n1", 8), ("n2", 8), ("n3", 5)]):
+        builder.call(60_000 + 10 * number, 5, node=node, f="read", value=list(range(size)), final=True)
+    verdict = judge(builder.recording, ExpectTable(), ["set-full", "durability"], measure_all(builder.recording))
+    texts = texts_of(store(builder, msgspec.to_builtins(verdict)))
+    assert the_only(LOST, texts) == "2"
+    assert not any(re.search(r"\b5 (of|acknowledged|elements)", text) for text in texts.values())
