@@ -122,7 +122,7 @@ def with_blamed_fault(result: CheckResult, recording: Recording) -> CheckResult:
         when = "after the last restart"
     else:
         when = "while no fault was active" if case.suspects else "before any fault"
-    return replace(result, why=f"{result.why} The anomaly appeared {when}.")
+    return result.with_detail(f"The anomaly appeared {when}.")
 
 
 def _damaging(failed: dict[str, CheckResult]) -> dict[str, CheckResult]:

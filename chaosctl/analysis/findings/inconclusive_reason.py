@@ -2,7 +2,7 @@
 
 from typing import NamedTuple
 
-from chaosctl.recording.files.verdict_document import Advice
+from chaosctl.recording.files.verdict_document import Advice, Reason
 
 BUSY_MACHINE = "busy-machine"
 """The cause of a gap that the delays of the machine explain."""
@@ -13,12 +13,17 @@ class CoverageGap(NamedTuple):
 
     cause: str
     reason: str
+    """One sentence, which is the claim of the verdict."""
     advice: Advice | None = None
+    detail: str = ""
+
+    def as_reason(self) -> Reason:
+        return Reason(self.reason, self.detail, self.advice.text if self.advice else "")
 
     @property
     def text(self) -> str:
-        """The reason, followed by the advice if there is any."""
-        return self.reason if self.advice is None else f"{self.reason} {self.advice.text}"
+        """The reason, followed by its detail and the advice."""
+        return self.as_reason().text
 
     @property
     def settings(self) -> tuple[str, ...]:

@@ -220,7 +220,7 @@ def _lost_to_machine_ns(recording: Recording, limit: _TimeLimit, checked_at_ns: 
 
 def as_suspected(result: CheckResult, reason: str, advice: Advice | None = None) -> CheckResult:
     """Return a failed result as unknown: it may be a bug, but `reason` can explain it too."""
-    suspected = replace(result, result=Verdict.UNKNOWN, why=f"{result.why} {reason}", is_suspected=True)
+    suspected = replace(result.with_detail(reason), result=Verdict.UNKNOWN, is_suspected=True)
     return suspected.with_advice(advice) if advice else suspected
 
 

@@ -8,6 +8,8 @@
 `violated` is about safety and `overdue` about liveness: B. Alpern and F. Schneider, "Defining Liveness" (1985). One
 check can report either. `findings.liveness` later makes an overdue result unknown if the system had too little time.
 
+Each takes its claim, which is one short sentence. `with_detail` and `with_advice` add the rest.
+
 The types are defined in `recording.files.verdict_document`, because verdict.json stores them as they are.
 """
 
@@ -24,6 +26,7 @@ from chaosctl.recording.files.verdict_document import (
     Evidence,
     Overdue,
     Rank,
+    Reason,
     Verdict,
 )
 
@@ -35,6 +38,7 @@ __all__ = [
     "Damage",
     "Evidence",
     "Rank",
+    "Reason",
     "Verdict",
     "in_report_order",
     "most_severe",

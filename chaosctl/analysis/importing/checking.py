@@ -152,10 +152,11 @@ def _worst_of_keys(result_by_key: dict[Any, CheckResult]) -> CheckResult:
     worst_verdict = Verdict.worst([check.result for check in result_by_key.values()])
     first_key, *other_keys = [key for key, check in result_by_key.items() if check.result is worst_verdict]
     result = result_by_key[first_key]
-    why = f"Key {value_text(first_key)}: {result.why}"
     if other_keys:
-        why += f" The verdict on {len(other_keys)} other {plural(len(other_keys), 'key')} is the same."
-    return msgspec.structs.replace(result, why=why, why_without_advice="")
+        result = result.with_detail(
+            f"The verdict on {len(other_keys)} other {plural(len(other_keys), 'key')} is the same."
+        )
+    return result.with_reason(result.reason._replace(claim=f"Key {value_text(first_key)}: {result.claim}"))
 
 
 # Notes for the user.

@@ -7,11 +7,11 @@ from chaosctl.analysis.findings.advice import short_timeouts_gap
 from chaosctl.analysis.findings.busy_machine import describe_disturbance
 from chaosctl.analysis.findings.inconclusive_reason import CoverageGap
 from chaosctl.analysis.findings.overload import OVERLOADED
-from chaosctl.analysis.findings.result import CheckResult, Verdict, in_report_order
+from chaosctl.analysis.findings.result import CheckResult, Reason, Verdict, in_report_order
 from chaosctl.experiment.model import ExpectTable
 from chaosctl.recording.files.verdict_document import ThresholdResult
 from chaosctl.recording.recording import Recording
-from chaosctl.support.text import as_sentence, plural
+from chaosctl.support.text import join_sentences, plural
 
 
 class VerdictGrounds(NamedTuple):
@@ -25,23 +25,30 @@ class VerdictGrounds(NamedTuple):
 
 
 class VerdictReason(NamedTuple):
-    """A sentence that explains the verdict."""
+    """Something that explains the verdict."""
 
-    text: str
+    reason: Reason
     disturbance: str = ""
-    """How a busy machine changed the result, if `text` says so."""
+    """How a busy machine changed the result, if `reason` says so."""
     cause: str = ""
     """A short label that runs with the same reason share, such as the name of a check."""
-    text_without_advice: str = ""
-    """If `text` ends with advice: the part before it."""
     settings: tuple[str, ...] = ()
-    """The arguments of `--set` that follow this advice."""
+    """The arguments of `--set` that follow the advice."""
+    prefix: str = ""
+    """What precedes the reason in `text`, such as "durability: "."""
+
+    @property
+    def text(self) -> str:
+        return self.prefix + self.reason.text
 
 
 class VerdictTexts(NamedTuple):
     """The fields of a `VerdictDocument` that explain it."""
 
     why: str
+    claim: str
+    detail: str
+    advice: str
     why_without_advice: str
     settings: tuple[str, ...]
     cause: str
@@ -61,36 +68,35 @@ def explain(
         reasons = _with_overriding_reason(reasons, recording, ordered_checks)
     main = _main_reason(verdict, ordered_checks, thresholds, reasons)
 
-    why = main.text
-    cited_disturbances = [main.disturbance]
-    if remark:
-        why = f"{as_sentence(main.text)} {remark.text}"  # The user's own check may not end its sentence.
-        cited_disturbances.append(remark.disturbance)
+    remark = remark or VerdictReason(Reason(""))
+    claim, detail, advice = main.reason
     why_without_advice = ""
     settings: tuple[str, ...] = ()
     if verdict is Verdict.UNKNOWN:
-        why_without_advice = main.text_without_advice or main.text
+        why_without_advice = main.prefix + join_sentences(claim, detail)
         settings = main.settings
 
     disturbance = _disturbance(recording, [*reasons, *checks.values(), *thresholds])
     return VerdictTexts(
-        why=why,
+        why=join_sentences(main.text, remark.text),
+        claim=claim,
+        detail=join_sentences(detail, remark.text),
+        advice=advice,
         why_without_advice=why_without_advice,
         settings=settings,
         cause=main.cause,
         reasons=[reason.text for reason in reasons],
         disturbance=disturbance,
-        why_cites_disturbance=bool(disturbance) and disturbance in cited_disturbances,
+        why_cites_disturbance=bool(disturbance) and disturbance in (main.disturbance, remark.disturbance),
     )
 
 
 def reason_from(label: str, result: CheckResult | ThresholdResult) -> VerdictReason:
-    reason = result.why_without_advice or result.why
-    return VerdictReason(f"{label}: {result.why}", result.disturbance, label, f"{label}: {reason}", result.settings)
+    return VerdictReason(result.reason, result.disturbance, label, result.settings, prefix=f"{label}: ")
 
 
 def _reason_from_gap(gap: CoverageGap) -> VerdictReason:
-    return VerdictReason(gap.text, gap.disturbance, gap.cause, gap.reason, gap.settings)
+    return VerdictReason(gap.as_reason(), gap.disturbance, gap.cause, gap.settings)
 
 
 def _with_overriding_reason(
@@ -134,7 +140,7 @@ def _main_reason(
                 parts.append(f"{len(checks)} {plural(len(checks), 'check')} passed")
             if thresholds:
                 parts.append(f"{len(thresholds)} {plural(len(thresholds), 'threshold')} met")
-            return VerdictReason(", ".join(parts))
+            return VerdictReason(Reason(", ".join(parts)))
 
 
 def _disturbance(recording: Recording, results: Sequence[VerdictReason | CheckResult | ThresholdResult]) -> str:

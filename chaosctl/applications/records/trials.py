@@ -182,6 +182,8 @@ class ScenarioResult(FrozenRecord, frozen=True, kw_only=True):
     """Whether its failure does not count, because the answer had a status such as "confirming" in place of "paid"."""
     fails_if_repeated: bool = False
     """Whether its failure after a retry does not count, because a second request fails it even without a fault."""
+    is_inconclusive: bool = False
+    """Whether the scenario has failed, but an error of a later write or a lost WebSocket may explain that."""
 
 
 class RecoveryResult(FrozenRecord, frozen=True, kw_only=True):

@@ -32,6 +32,8 @@ class SeedGroup(TypedDict):
 
     count: int
     why: str
+    claim: str
+    """What `why` has found, without the name of its check, its detail and its advice."""
     cause: str
     """What `why` is about, such as the name of a check."""
     seeds: list[int]
@@ -215,6 +217,9 @@ class VerifyDocument(TypedDict):
     newest_run: NotRequired[str]
     verdict: str
     why: str
+    claim: str
+    """The part of `why` that answers the question. `detail` has the rest."""
+    detail: str
     expected: str
     as_expected: bool
     exit_code: int
@@ -262,6 +267,8 @@ class SeedWithReason(TypedDict):
 
     seed: int
     why: str
+    claim: str
+    """What `why` has found, without the name of its check, its detail and its advice."""
 
 
 class Series(TypedDict):
@@ -424,6 +431,8 @@ class ShrinkDocument(TypedDict):
     seed: int
     violates: list[str]
     why: str
+    claim: str
+    """What `why` has found, without the name of its check, its detail and its advice."""
     evidence: list[str]
     """The operations and events that prove the failure of the smallest experiment."""
     faults: list[str]

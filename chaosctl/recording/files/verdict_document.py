@@ -1,7 +1,8 @@
 """The schema of verdict.json (`VerdictDocument`), and of controls.json (a list of `ControlRun`).
 
 `verdict/` fills it in, and reports read it back. Field names are keys of that file. `result` is the verdict of
-one check or threshold, and `why` is always a sentence for the user.
+one check or threshold. Its reason has three fields, which `Reason` explains: `claim`, `detail` and `advice`. Reports
+choose among them, and never cut one. `why` has them all, and nothing but the JSON output uses `why_without_advice`.
 
 A result is *suspected* if it looks like a failure, but a short run or a busy machine could also explain it. Its verdict
 is unknown. The settings `grace` and `settle` give a run more time.
@@ -13,12 +14,12 @@ import math
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from enum import IntEnum, StrEnum
-from typing import Literal, NamedTuple
+from typing import Any, Literal, NamedTuple
 
 import msgspec
 
 from chaosctl.support.errors import ExitCode
-from chaosctl.support.text import plural
+from chaosctl.support.text import join_sentences, plural
 
 SIMULATION_LIMIT = "simulation-limit"
 """The `cause` of a run that the simulation had to stop: a deadlock, an endless loop or a storm of messages."""
@@ -67,6 +68,26 @@ class Advice(NamedTuple):
     def after(self, sentence: str) -> "Advice":
         """Return this advice with a sentence before it."""
         return Advice(f"{sentence} {self.text}", self.settings)
+
+
+class Reason(NamedTuple):
+    """The words of a result. Any part may quote the user's values, so it is shown whole or not at all."""
+
+    claim: str
+    """What was found, in one short sentence."""
+    detail: str = ""
+    """Further sentences, such as the error of a node, or why the finding is only suspected."""
+    advice: str = ""
+    """What the user can change."""
+
+    @property
+    def text(self) -> str:
+        return join_sentences(self.claim, self.detail, self.advice)
+
+    def as_fields(self) -> dict[str, Any]:
+        """Return all fields of a check's or a threshold's result that follow from this reason."""
+        without_advice = join_sentences(self.claim, self.detail) if self.advice else ""
+        return self._asdict() | {"why": self.text, "why_without_advice": without_advice}
 
 
 # The result of one check.
@@ -277,7 +298,7 @@ class Overdue(msgspec.Struct, frozen=True):
 
 
 class CheckResult(msgspec.Struct, frozen=True):
-    """The result of one check: its verdict, the reason in one sentence, and the evidence."""
+    """The result of one check: its verdict, the reason, and the evidence."""
 
     result: Verdict
     why: str = ""
@@ -297,6 +318,10 @@ class CheckResult(msgspec.Struct, frozen=True):
     """The longer times with which a new run would clear or confirm the suspicion, such as {"grace": 4.0}."""
     disturbance: str = ""
     """The effect of a busy machine, if that is why the result is unknown."""
+    claim: str = ""
+    """What was found, in one sentence. By default it is the whole of `why`."""
+    detail: str = ""
+    advice: str = ""
     why_without_advice: str = ""
     """If `why` ends with advice: the text before it."""
     settings: tuple[str, ...] = ()
@@ -322,6 +347,21 @@ class CheckResult(msgspec.Struct, frozen=True):
     stable_latency_ms: tuple[int, int] | None = None
     """The median and the longest time until all reads of a set had an element."""
 
+    def __post_init__(self) -> None:
+        msgspec.structs.force_setattr(self, "claim", self.claim or self.why)
+
+    @property
+    def reason(self) -> Reason:
+        return Reason(self.claim, self.detail, self.advice)
+
+    def with_reason(self, reason: Reason) -> "CheckResult":
+        """Return this result in other words."""
+        return msgspec.structs.replace(self, **reason.as_fields())
+
+    def with_detail(self, *sentences: str) -> "CheckResult":
+        """Return this result with more sentences after its claim, which a first screen may leave out."""
+        return self.with_reason(self.reason._replace(detail=join_sentences(self.detail, *sentences)))
+
     def with_damage(self, *damage: Damage) -> "CheckResult":
         """Return this finding with its impact on the data. An amount of 0 is omitted."""
         return msgspec.structs.replace(self, damage=tuple(each for each in damage if each.amount))
@@ -335,10 +375,10 @@ class CheckResult(msgspec.Struct, frozen=True):
         return msgspec.structs.replace(self, comparison=ComparedData(title, rows))
 
     def with_advice(self, advice: Advice | str) -> "CheckResult":
-        """Return this result with advice at the end of `why`, such as the setting that would decide the check."""
+        """Return this result with advice, such as the setting that would decide the check."""
         text, settings = Advice(advice) if isinstance(advice, str) else advice
-        reason = self.why_without_advice or self.why
-        return msgspec.structs.replace(self, why=f"{self.why} {text}", why_without_advice=reason, settings=settings)
+        advised = self.with_reason(self.reason._replace(advice=join_sentences(self.advice, text)))
+        return msgspec.structs.replace(advised, settings=settings)
 
 
 # The result of the whole run.
@@ -369,6 +409,10 @@ class ThresholdResult(msgspec.Struct, kw_only=True):
     """The kind of operation on which the upper bound rests, if it rests on one."""
     samples: int = 0
     why: str = ""
+    claim: str = ""
+    """What was found, in one sentence. By default it is the whole of `why`."""
+    detail: str = ""
+    advice: str = ""
     why_without_advice: str = ""
     """If `why` ends with advice: the text before it."""
     settings: tuple[str, ...] = ()
@@ -384,17 +428,22 @@ class ThresholdResult(msgspec.Struct, kw_only=True):
     disturbance: str = ""
     """The effect of a busy machine, if that is why the result is unknown."""
 
-    def add_advice(self, advice: Advice) -> None:
-        """Append to `why` what the user can change to get a result."""
-        self.why_without_advice = self.why
-        self.why = f"{self.why} {advice.text}"
-        self.settings = advice.settings
+    def __post_init__(self) -> None:
+        self.claim = self.claim or self.why
 
-    def replace_reason(self, why: str) -> None:
-        """Set `why` to a reason without advice."""
-        self.why = why
-        self.why_without_advice = ""
-        self.settings = ()
+    @property
+    def reason(self) -> Reason:
+        return Reason(self.claim, self.detail, self.advice)
+
+    def set_reason(self, claim: str, detail: str = "", advice: Advice | None = None) -> None:
+        """Replace the whole reason, with any earlier advice."""
+        advice_text, self.settings = advice or Advice("")
+        for name, text in Reason(claim, detail, advice_text).as_fields().items():
+            setattr(self, name, text)
+
+    def add_advice(self, advice: Advice) -> None:
+        """Say what the user can change to get a result."""
+        self.set_reason(self.claim, self.detail, advice)
 
 
 class VerdictDocument(msgspec.Struct, kw_only=True):
@@ -406,6 +455,11 @@ class VerdictDocument(msgspec.Struct, kw_only=True):
     as_expected: bool = True
     exit_code: int = 0
     why: str = ""
+    """The name of the deciding check or metric, its whole reason, and a remark on what the file expects."""
+    claim: str = ""
+    """The claim of that reason, without the name. By default it is the whole of `why`."""
+    detail: str = ""
+    advice: str = ""
     why_without_advice: str = ""
     """For an unknown verdict: the reason alone, without what to change or what was expected."""
     settings: tuple[str, ...] = ()
@@ -425,6 +479,9 @@ class VerdictDocument(msgspec.Struct, kw_only=True):
     """How a busy machine disturbed the run, if it did. Times and rates then describe the machine too."""
     why_cites_disturbance: bool = False
     """Whether `why` includes `disturbance`, so that reports need not repeat it."""
+
+    def __post_init__(self) -> None:
+        self.claim = self.claim or self.why
 
     @property
     def violated(self) -> list[str]:

@@ -27,7 +27,11 @@ import tomli
 from chaosctl.support.errors import BadInput, Diagnostic
 from chaosctl.support.registry import load
 
-STEPS = ("chaosctl.recording.migration.from_format_0:STEP", "chaosctl.recording.migration.from_format_1:STEP")
+STEPS = (
+    "chaosctl.recording.migration.from_format_0:STEP",
+    "chaosctl.recording.migration.from_format_1:STEP",
+    "chaosctl.recording.migration.from_format_2:STEP",
+)
 """The step from each older format to the next one. It is imported only when such results are read."""
 
 FORMAT_VERSION = len(STEPS)

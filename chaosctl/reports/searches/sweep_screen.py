@@ -340,7 +340,9 @@ def worst_command(document: SweepDocument) -> Iterator[NextCommand]:
 
 def _errors(document: SweepDocument) -> list[SeedGroup]:
     died = document["died"].items()
-    deaths = [SeedGroup(count=1, why=why, cause="", seeds=[int(seed)], fault="", run="") for seed, why in died]
+    deaths = [
+        SeedGroup(count=1, why=why, claim=why, cause="", seeds=[int(seed)], fault="", run="") for seed, why in died
+    ]
     return document["errors"] + deaths
 
 

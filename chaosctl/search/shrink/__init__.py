@@ -94,7 +94,7 @@ def _shrink_simulation(
     if not verdict.violated:
         raise BadInput(f"{experiment.name}: no check fails in simulation with seed {experiment.seed}: {verdict.why}")
     original = original._replace(experiment=starting_point(experiment, verdict.violated))
-    result = ShrinkResult(original.experiment, original.experiment, frozenset(verdict.violated), verdict.why)
+    result = ShrinkResult(original.experiment, original.experiment, frozenset(verdict.violated), verdict)
 
     def count_run() -> None:
         result.count_run(budget)
@@ -112,7 +112,7 @@ def _shrink_simulation(
         result.is_regression_test = False
     result.experiment = with_value(smallest.experiment, ("generated", "is_shrunk"), value=True)
     result.violated = frozenset(smallest.verdict.violated)
-    result.why = smallest.verdict.why
+    result.verdict = smallest.verdict
     result.evidence = evidence_of(smallest.verdict)
     result.sizes = _size_of(original), _size_of(smallest)
     return result
@@ -154,7 +154,8 @@ def _as_document(result: ShrinkResult, path: Path) -> ShrinkDocument:
         "experiment": result.experiment.name,
         "seed": result.experiment.seed or 0,
         "violates": sorted(result.violated),
-        "why": result.why,
+        "why": result.verdict.why,
+        "claim": result.verdict.claim,
         "evidence": [piece.text for piece in result.evidence],
         "faults": [toml_text(as_written(fault)) for fault in result.experiment.faults],
         "runs": result.runs,

@@ -70,7 +70,7 @@ def _reproduce(experiment: Experiment) -> ShrinkResult:
         verdict = _run(_plan(experiment))
         if verdict.violated:
             original = starting_point(experiment, verdict.violated)
-            return ShrinkResult(original, original, frozenset(verdict.violated), verdict.why)
+            return ShrinkResult(original, original, frozenset(verdict.violated), verdict)
     where = f"in {RUNS_PER_PROPOSAL} runs with seed {experiment.seed}"
     raise BadInput(f"{experiment.name}: no check fails {where}: {verdict.why}")
 
@@ -83,7 +83,7 @@ def _confirm(result: ShrinkResult, runs: int) -> None:
             verdicts.append(_run(_plan(result.experiment)))
     failures = [verdict for verdict in verdicts if result.violated.issubset(verdict.violated)]
     if failures:
-        result.why = failures[0].why
+        result.verdict = failures[0]
         result.evidence = evidence_of(failures[0])
     result.confirmed = len(failures)
     result.confirmation_runs = len(verdicts)

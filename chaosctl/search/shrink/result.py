@@ -39,7 +39,8 @@ class ShrinkResult:
     experiment: Experiment
     violated: frozenset[str]
     """The checks and metrics that `experiment` fails."""
-    why: str
+    verdict: VerdictDocument
+    """That of its run."""
     evidence: tuple[Evidence, ...] = ()
     runs: int = 1
     started_s: float = field(default_factory=time.perf_counter)

@@ -191,6 +191,7 @@ def _seed_group(group: list[SeedResult]) -> SeedGroup:
     return {
         "count": len(group),
         "why": first.why,
+        "claim": first.claim,
         "cause": first.cause,
         "seeds": seeds,
         "fault": fault,

@@ -5,7 +5,7 @@ import pytest
 from chaosctl.analysis.findings.inconclusive_reason import BUSY_MACHINE, CoverageGap
 from chaosctl.analysis.findings.liveness import as_suspected
 from chaosctl.analysis.findings.overload import OVERLOADED
-from chaosctl.analysis.findings.result import Advice, Verdict, passed, untested, violated
+from chaosctl.analysis.findings.result import Advice, Reason, Verdict, passed, untested, violated
 from chaosctl.analysis.verdict.explanation import VerdictGrounds, VerdictReason, explain
 from chaosctl.experiment.model import ExpectTable
 from chaosctl.recording.files.verdict_document import ThresholdResult
@@ -57,7 +57,7 @@ def test_short_timeouts_explain_a_complete_run_first(is_complete, cause):
         ([IDLE], None, ("", False)),
         ([BUSY, IDLE], None, ("Busy.", True)),
         ([IDLE, BUSY], None, ("Busy.", False)),
-        ([IDLE, BUSY], VerdictReason("Busy.", disturbance="Busy."), ("Busy.", True)),
+        ([IDLE, BUSY], VerdictReason(Reason("Busy."), disturbance="Busy."), ("Busy.", True)),
     ],
 )
 def test_reports_learn_whether_the_reason_already_names_the_disturbance(gaps, remark, expected):
