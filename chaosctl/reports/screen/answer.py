@@ -1,10 +1,11 @@
-"""The answer of a run: one sentence on what happened to the data, and one on what happened to the clients.
+"""The answer of a run: the reason for its verdict, and then one sentence on what else a reader would ask first.
 
-    The data stayed consistent. The system was down for 0.21–0.24 s, and 20 of 600 requests timed out.
-    A partition isolated n1 (leader), so 36 acknowledged writes were lost. Every request succeeded.
+    pass     The data stayed consistent. The system was down for 0.21–0.24 s, and 20 of 600 requests timed out.
+    fail     A partition isolated n1 (leader), so 36 acknowledged writes were lost. Every request succeeded.
+    fail     n1 exited unexpectedly at 0.517 s with status 1: 'ValueError: no peer to gossip with'.
+    unknown  Fault "loss" had no effect: it affected no node and no message.
 
-A lack of progress or the reason of an unknown verdict takes the place of the second sentence,
-which otherwise comes from `clients.py`.
+So a failure begins with what has failed, and an unknown verdict with what is missing. Neither begins with good news.
 The word "so" follows only a fault without which the failure does not happen (`findings/blame.py`).
 """
 
@@ -35,13 +36,10 @@ from chaosctl.reports.details.anomalies import (
     ruled_out_anomalies,
 )
 from chaosctl.reports.details.tables import overall_value, unit_of
-from chaosctl.reports.screen.clients import brief_clauses, clients_clause, outage_clause, requests_clause
+from chaosctl.reports.screen.clients import brief_clauses, clients_clause, requests_clause
 from chaosctl.reports.screen.layout import COLUMNS, INDENT
 from chaosctl.reports.screen.values import NOT_MEASURED, measured_text
 from chaosctl.reports.timeline.facts import roles_at
-from chaosctl.reports.timeline.shown_outages import (
-    counted_outages,
-)
 from chaosctl.reports.wording.fault_text import past_fault_clause
 from chaosctl.reports.wording.formatting import join_nonempty
 from chaosctl.reports.wording.threshold_text import missed_limit_text, scope_text, threshold_text
@@ -63,15 +61,24 @@ def answer_of(run: StoredRun) -> str:
     verdict = run.verdict
     if verdict is None:
         clauses = [first_clause(note) for note in run.recording.notes[:1]] or ["the run has no verdict"]
-    elif has_tested_nothing(run):
-        clauses = [_why_unknown(verdict)]
-    elif exception := _exception_clause(run):
-        clauses = [exception]
-    elif missed := _missed_limit(run):
-        clauses = _clauses_of_missed_limit(run, missed)
+    elif verdict.verdict is Verdict.UNKNOWN:
+        clauses = [_why_unknown(verdict), "" if has_tested_nothing(run) else data_clause(run)]
+    elif verdict.verdict is Verdict.FAIL:
+        clauses = _clauses_of_failure(run)
     else:
-        clauses = [data_clause(run), _decisive_clause(run, verdict) or clients_clause(run)]
+        clauses = [data_clause(run), clients_clause(run)]
     return printable(" ".join(_sentence(run.recording, clause) for clause in clauses if clause))
+
+
+def _clauses_of_failure(run: StoredRun) -> list[str]:
+    """Return the gravest thing that has failed, and then what it leaves open about the data or the clients."""
+    if exception := _exception_clause(run):
+        return [exception]
+    if missed := _missed_limit(run):
+        return _clauses_of_missed_limit(run, missed)
+    if main_anomaly(run) or _first_failed(run, is_about_data=True):
+        return [data_clause(run), _exit_clause(run) or clients_clause(run)]
+    return [_exit_clause(run) or _first_failed(run, is_about_data=False), data_clause(run)]
 
 
 def brief_answer(run: StoredRun) -> str:
@@ -83,21 +90,27 @@ def brief_answer(run: StoredRun) -> str:
         return printable(exception)
     if anomaly := main_anomaly(run):
         return printable(anomaly.text)
-    if verdict.verdict is not Verdict.PASS:
-        return printable(_first_failed(run, is_about_data=True) or _brief_reason(run, verdict))
-    parts = [anomaly.text for anomaly in found_anomalies(run)[:1]]
-    if (data := data_clause(run)) == CONSISTENT:
-        parts = ["data consistent"]
-    elif data.startswith(CONSISTENT_IN_THE_END):
-        parts = ["ended consistent"]
-    return printable(", ".join([*parts, *brief_clauses(run)]) or data_clause(run))
+    if verdict.verdict is Verdict.PASS:
+        return printable(_brief_pass(run))
+    return printable(_brief_reason(run, verdict))
 
 
 def _brief_reason(run: StoredRun, verdict: VerdictDocument) -> str:
     if missed := _missed_limit(run):
         value = measured_text(run, missed.metric, missed) or NOT_MEASURED
         return f"missed {threshold_text(missed, unit_of(run, missed.metric))} with {value}"
-    return _decisive_clause(run, verdict)
+    if verdict.verdict is Verdict.UNKNOWN:
+        return _why_unknown(verdict)
+    return _first_failed(run, is_about_data=True) or _clauses_of_failure(run)[0]
+
+
+def _brief_pass(run: StoredRun) -> str:
+    parts = [f"checks passed (allowed: {anomaly.text})" for anomaly in found_anomalies(run)[:1]]
+    if (data := data_clause(run)) == CONSISTENT:
+        parts = ["data consistent"]
+    elif data.startswith(CONSISTENT_IN_THE_END):
+        parts = ["ended consistent"]
+    return ", ".join([*parts, *brief_clauses(run)]) or data
 
 
 def has_tested_nothing(run: StoredRun) -> bool:
@@ -118,6 +131,10 @@ def _exception_clause(run: StoredRun) -> str:
     return next((check.why.removesuffix(".") for check in failed_checks(run).values() if check.has_exception), "")
 
 
+def _exit_clause(run: StoredRun) -> str:
+    return next((first_clause(check.why) for check in failed_checks(run).values() if check.has_exits), "")
+
+
 def _sentence(recording: Recording, clause: str) -> str:
     first_word = clause.partition(" ")[0]
     if clause.startswith(("chaosctl", *recording.info.nodes)) or "." in first_word:  # A name keeps its case.
@@ -129,7 +146,10 @@ def _sentence(recording: Recording, clause: str) -> str:
 
 
 def data_clause(run: StoredRun) -> str:
-    """Return what happened to the data: its gravest damage, or a violated invariant, or what the checks have shown."""
+    """Return what happened to the data: its gravest damage, or a violated invariant, or what the checks have shown.
+
+    It is "" if they have found nothing, but are undecided.
+    """
     anomaly = main_anomaly(run)
     if anomaly and anomaly.damage and anomaly.counted_as == "unreplicated-writes":
         return f"{_damage_clause(anomaly.damage)}, although present on {visibility_of(run.recording).holders}"
@@ -170,7 +190,7 @@ def _noun_of(fault: Fault) -> str:
 
 
 def _tolerated_clause(run: StoredRun) -> str:
-    """Return the gravest damage that fails no check, and why the run may pass all the same."""
+    """Return the gravest damage that fails no check. A pass first says what held, or it would read as a failure."""
     anomaly = next(iter(found_anomalies(run)), None)
     if anomaly is None or anomaly.damage is None:
         return ""
@@ -178,10 +198,11 @@ def _tolerated_clause(run: StoredRun) -> str:
     if run.verdict is None or run.verdict.verdict is not Verdict.PASS:
         return clause
     if any(threshold.metric == anomaly.counted_as for threshold in run.thresholds):
-        return f"{clause}, which the file allows"
-    if may_hide_loss(run):
-        return f"{clause}, which no check forbids, and a lost write could have gone unnoticed"
-    return f"{clause}, which no check forbids"
+        return f"every limit was met: {clause}, which the file allows"
+    doubt = ", and a lost write could have gone unnoticed" if may_hide_loss(run) else ""
+    if promises := run.recording.info.contract.promises:
+        return f'the promise "{", ".join(promises)}" was kept: {clause}, which it allows{doubt}'
+    return f"every check passed: {clause}, which none forbids{doubt}"
 
 
 def _damage_clause(damage: Damage) -> str:
@@ -196,14 +217,14 @@ def _damage_clause(damage: Damage) -> str:
 
 
 def _intact_data_clause(run: StoredRun) -> str:
-    """Return what a run without any anomaly has proven."""
+    """Return what a run without any anomaly has proven, or ""."""
     recording = run.recording
     checks = run.verdict.checks.values() if run.verdict else []
     results = [check.result for check in checks if is_about_consistency(check)]
     if not results:
         return "the data was not checked"
     if Verdict.UNKNOWN in results or not recording.complete:
-        return "no anomaly was found, but the checks could not rule one out"
+        return ""
     if recording.info.data_type in ELECTION_DATA_TYPES:
         return _leaders_clause(run)
     if all(check.rank is not Rank.DATA for check in checks):
@@ -239,16 +260,7 @@ def _has_idle_stale_leader(run: StoredRun) -> bool:
     return f"no {Fencing.anomaly.text}" in ruled_out_anomalies(run)
 
 
-# The clients.
-
-
-def _decisive_clause(run: StoredRun, verdict: VerdictDocument) -> str:
-    """Return why the verdict is unknown, or a lack of progress that has decided it, or else ""."""
-    if verdict.verdict is Verdict.UNKNOWN:
-        return _why_unknown(verdict)
-    if not main_anomaly(run) and (stall := _first_failed(run, is_about_data=False)):
-        return _stall_clause(run, stall)
-    return ""
+# Thresholds, and the reason of an unknown verdict.
 
 
 def _missed_limit(run: StoredRun) -> ThresholdResult | None:
@@ -260,24 +272,15 @@ def _missed_limit(run: StoredRun) -> ThresholdResult | None:
 
 
 def _clauses_of_missed_limit(run: StoredRun, missed: ThresholdResult) -> list[str]:
-    """Tell the missed limit in the sentence to which it belongs, or else after the data."""
+    """Tell the missed limit, and then what became of the data and the clients, unless the limit is about that."""
     clause = _missed_threshold_clause(run, missed)
     if missed.metric == "dual-leader-time" and _has_idle_stale_leader(run):
         return [f"{clause}, but the stale leader did no work", clients_clause(run)]
     if measures_damage(missed.metric):
         return [clause, clients_clause(run)]
     if missed.metric == "downtime":
-        return [data_clause(run), join_nonempty(", and ", clause, requests_clause(run))]
-    data = data_clause(run)
-    return [f"{data}; {clause}" if "," in data else f"{data}, but {clause}", clients_clause(run)]
-
-
-def _stall_clause(run: StoredRun, finding: str) -> str:
-    """Return a finding about progress without its details, which are in a note, and an outage that never ended."""
-    clause = finding.partition(": ")[0]
-    if any(outage.is_open for outage in counted_outages(run.recording)) and len(clause) <= COLUMNS // 2:
-        return f"{clause}, and {outage_clause(run)}"
-    return clause
+        return [join_nonempty(", and ", clause, requests_clause(run)), data_clause(run)]
+    return [clause, join_nonempty("; ", data_clause(run), clients_clause(run))]
 
 
 def _why_unknown(verdict: VerdictDocument) -> str:

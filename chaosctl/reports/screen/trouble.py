@@ -83,7 +83,8 @@ def node_problems(run: StoredRun) -> Iterator[str]:
         count = _problem_count(run, problem)
         when = f"at {time_text(problem.time)}" if problem.time > 0 else "at startup"
         when = f"{count} times, first {when}" if count > 1 else when.capitalize()
-        yield f"{when}, {problem.node} {join_nonempty(': ', problem.phrase, problem.why, problem.line)}"
+        line = problem.line and f"It wrote: {problem.line}"
+        yield join_nonempty(". ", f"{when}, {problem.node} {join_nonempty(': ', problem.phrase, problem.why)}", line)
 
 
 def _problem_count(run: StoredRun, problem: Problem) -> int:

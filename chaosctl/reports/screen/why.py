@@ -34,7 +34,7 @@ from chaosctl.recording.events import events_of
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.files.verdict_document import Verdict
 from chaosctl.recording.recording import Recording, cached_per_recording
-from chaosctl.reports.details.anomalies import failed_checks, is_about_consistency, main_anomaly
+from chaosctl.reports.details.anomalies import failed_checks, main_anomaly
 from chaosctl.reports.screen.blocks import DETAIL, NoteLine
 from chaosctl.reports.timeline.shown_outages import longest_outage
 from chaosctl.support.text import printable
@@ -61,7 +61,6 @@ def why_notes(run: StoredRun) -> list[NoteLine]:
     if DURABILITY in failed_checks(run) and not nodes_with_disk_loss(run.recording):  # That is no trade-off.
         notes += [NoteLine("Why", _why_lost(run.recording)), NoteLine("Accept", _accepting_threshold(run))]
     if not main_anomaly(run):  # Below the steps, it would seem to explain the damage.
-        notes += [NoteLine("Why", text) for text in _details_of_stall(run)]
         notes.append(NoteLine("Why", _why_no_failover(run.recording)))
     return [NoteLine(label, printable(text)) for label, text in notes if text]
 
@@ -72,12 +71,6 @@ def _notes_on_separate_nodes(recording: Recording) -> list[NoteLine]:
         advice = "If the service is a single process, set `nodes = 1` in [system]. Replicas need {peers:PORT}."
         notes.append(NoteLine("Advice", advice))
     return notes
-
-
-def _details_of_stall(run: StoredRun) -> list[str]:
-    """Return what the answer leaves out of a finding about progress, such as the error with which a node exited."""
-    stalls = [check for check in failed_checks(run).values() if not is_about_consistency(check)]
-    return [check.why.partition(". ")[0].partition(": ")[2] for check in stalls[:1]]
 
 
 # Lost writes.

@@ -152,7 +152,7 @@ def test_a_search_without_bounds_never_passes_but_its_printed_table_does():
     pasted = result_of(search_of(ids_file() + printed_table(result)))
 
     assert (result["verdict"], result["exit_code"]) == ("unknown", ExitCode.UNKNOWN)
-    assert re.search(rf"No bug was found in {search.state_count} states\..*sets no bounds.*no crash", result["why"])
+    assert re.search(r"^This is not a pass.*sets no bounds.*no crash", result["why"])
     assert (pasted["verdict"], pasted["table"]) == ("pass", "")
     assert pasted["finished"] == result["finished"][-1:]
 
