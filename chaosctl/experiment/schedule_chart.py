@@ -19,7 +19,7 @@ from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.toml.dump import as_written
 from chaosctl.experiment.validation.fault_order import start_times
 from chaosctl.experiment.values import Range, duration_text, toml_assignments
-from chaosctl.support.text import align_left, can_encode, text_width, truncate, wrap_words
+from chaosctl.support.text import align_left, can_encode, plural, text_width, truncate, wrap_words
 
 MAX_REPETITIONS = 50_000
 """Later repetitions of a fault are not drawn. This is enough for an hour with ten faults a second."""
@@ -97,16 +97,17 @@ def _caption(experiment: Experiment, longest_s: float) -> str:
     subject = f"{system.subject} ({system.broken_variant})" if system.broken_variant else system.subject
 
     workload = experiment.workload
-    counts = [f"{len(system.node_names())} nodes"]
+    counts = {"node": len(system.node_names())}
     if workload.script:
-        counts.append(f"{len(workload.script)} scripted operations")
+        counts["scripted operation"] = len(workload.script)
     elif workload.clients:
-        counts.append(f"{workload.clients} clients")
+        counts["client"] = workload.clients
+    size = ", ".join(f"{count} {plural(count, noun)}" for noun, count in counts.items())
 
     duration = duration_text(experiment.duration)
     if longest_s > experiment.duration:
         duration += f" to about {ceil(longest_s / 60)}m, depending on how fast the system fails over and recovers"
-    return f"{experiment.name}: {subject} on {', '.join(counts)}, workload for {duration}"
+    return f"{experiment.name}: {subject} on {size}, workload for {duration}"
 
 
 def _axis(scale: _Scale, glyphs: Glyphs) -> list[str]:
