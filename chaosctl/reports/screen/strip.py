@@ -50,7 +50,7 @@ def fault_rows(recording: Recording, end_ns: int) -> list[StripRow]:
     faults = Phases.of(recording).faults
     if has_many_faults(recording):
         all_spans = [(fault.start_ns, fault.release_ns) for fault in faults]
-        return [StripRow("fault", f"{len(faults)} faults", _marks(all_spans, end_ns))]
+        return [StripRow("fault", "all faults", _marks(all_spans, end_ns))]
     for label_of in (partial(_kind_and_target, recording), _kind):
         spans: defaultdict[str, list[Span]] = defaultdict(list)
         for fault in faults:
