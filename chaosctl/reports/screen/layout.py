@@ -60,21 +60,19 @@ def screen_text(screen: Screen, *, is_whole: bool = False) -> str:
 def screen_lines(screen: Screen, symbols: Symbols, *, is_whole: bool = False) -> list[Text]:
     """Return the lines of a screen. Beyond ROWS, the empty lines between the blocks go, from the last one up."""
     name_width = _name_width(screen)
-    text_lines = sys.maxsize if is_whole else 1
     blocks = [
-        list(_gate_lines(screen.gate, name_width, symbols, text_lines)),
+        list(_gate_lines(screen.gate, name_width, symbols, sys.maxsize if is_whole else 1)),
         list(_strip_lines(screen.strip, name_width, symbols)) if screen.strip else [],
         list(_trend_lines(screen.trends, name_width, symbols)) if screen.trends else [],
         list(_table_lines(screen.table, name_width, symbols)) if screen.table else [],
-        list(_step_lines(screen.steps, symbols, text_lines)),
-        list(_last_lines(screen, symbols, is_whole=is_whole)),
     ]
-    later_blocks = list(filter(None, blocks))
-    free_rows = sys.maxsize if is_whole else ROWS - 1 - sum(map(len, blocks))
+    last_lines = list(_last_lines(screen, symbols, is_whole=is_whole))
+    free_rows = sys.maxsize if is_whole else ROWS - 1 - sum(map(len, [*blocks, screen.steps, last_lines]))
     answer = _answer_lines(screen.answer, symbols, limit=max(ANSWER_LINES, free_rows))
+    steps = _step_lines(screen.steps, symbols, free_rows - len(answer))
     lines = [headline_text(screen.headline, symbols), *answer]
-    spare_rows = free_rows - len(answer)
-    for number, block in enumerate(later_blocks):
+    spare_rows = free_rows - len(answer) - (len(steps) - len(screen.steps))
+    for number, block in enumerate(filter(None, [*blocks, steps, last_lines])):
         if number < spare_rows:
             lines.append(Text())
         lines += block
@@ -211,10 +209,15 @@ def _table_lines(table: ValueTable, name_width: int, symbols: Symbols) -> Iterat
         yield line
 
 
-def _step_lines(steps: Sequence[StepLine], symbols: Symbols, limit: int) -> Iterator[Text]:
+def _step_lines(steps: Sequence[StepLine], symbols: Symbols, free_rows: int) -> list[Text]:
+    """Wrap long steps into the free rows, because their ends hold the evidence. The last step gets them first."""
     width = max((text_width(step.when) for step in steps), default=0)
-    for when, text in steps:
-        yield from _labelled(Text(INDENT + align_right(when, width) + GAP, "dim"), text, symbols, limit)
+    lines: list[Text] = []
+    for when, text in reversed(steps):
+        wrapped = _labelled(Text(INDENT + align_right(when, width) + GAP, "dim"), text, symbols, 1 + max(free_rows, 0))
+        free_rows -= len(wrapped) - 1
+        lines = [*wrapped, *lines]
+    return lines
 
 
 def _last_lines(screen: Screen, symbols: Symbols, *, is_whole: bool) -> Iterator[Text]:

@@ -2,6 +2,7 @@
 
 import io
 import shlex
+from dataclasses import replace
 
 import pytest
 from hypothesis import example, given, settings
@@ -71,6 +72,14 @@ def test_an_answer_is_whole_while_the_screen_has_room():
     answer = " ".join(f"word{number}" for number in range(100))
     shown = screen_text(Screen(headline=Headline(Verdict.FAIL, "FAIL", "name"), answer=answer))
     assert answer in " ".join(shown.split())
+
+
+def test_a_step_keeps_its_ids_while_the_screen_has_room():
+    ids = [f"{number}f0e7c1a-5b2d-4c8e-9a31-6d7e8f901234" for number in range(5)]
+    steps = [StepLine("1.000 s", f"client c1 repeated that request, and received ID {each}") for each in ids]
+    shown = screen_text(replace(screen_with("short"), steps=steps))
+    assert all(each in shown for each in ids)
+    assert len(shown.splitlines()) <= 24
 
 
 def test_wide_characters_do_not_shift_a_row_of_the_strip():
