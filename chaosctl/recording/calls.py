@@ -146,6 +146,11 @@ class Call(msgspec.Struct, gc=False):
         """Whether its client waited for the whole timeout, without a success or a valid rejection."""
         return not self.has_result and self.ended_ns >= self.deadline_ns and self.error != NOT_SENT
 
+    @property
+    def was_given_up(self) -> bool:
+        """Whether it ended with a timeout, either that of its client or one of the node."""
+        return self.has_timed_out or self.error == "timeout"
+
     def as_failed(self) -> "Call":
         """Return a rejected call as a plain failure, because its rejection is part of an outage."""
         return replace(self, completed=replace(self.last, refused=False))

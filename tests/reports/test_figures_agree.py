@@ -22,7 +22,7 @@ from chaosctl.reports.details.failed_requests import reasons_by_phase
 from chaosctl.reports.html import page
 from tests.analysis.metrics.run_builder import RunBuilder
 from tests.conftest import plan_of
-from tests.reports.printed import first_screen, report_of, unwrapped, visible_words
+from tests.reports.printed import cell_of, first_screen, report_of, unwrapped, visible_words
 
 pytestmark = pytest.mark.thorough
 
@@ -130,6 +130,19 @@ def assert_requests_agree(texts, game, run):
         assert sum(counts.get(label, 0) for label in SUCCESSES) == total - failed
         reasons = reasons_by_phase(run)["all"]
         assert sum(reason.operations for reason in reasons) == failed
+
+
+def test_a_latency_that_is_a_timeout_says_so_in_all_formats(simulated):
+    run = simulated("""
+        duration = "600ms"
+        grace = "300ms"
+        system = { pattern = "single" }
+        workload = { rate = 80, timeout = "100ms" }
+        faults = [{ kind = "pause", target = "n1", at = "200ms", duration = "300ms" }]
+        expect.thresholds = ["latency-p95 < 50ms"]
+    """)
+    assert cell_of(run, "latency-p95") == "timed out"
+    assert the_only(r"≥ \d+ ms(?: \(timed out\))?", texts_of(run)).endswith("(timed out)")
 
 
 def test_an_outage_of_reads_and_writes_names_neither(simulated):

@@ -139,9 +139,16 @@ class MeasuredValue(msgspec.Struct):
         """Whether the true value may be higher, as when an outage lasted until the run ended."""
         return bool(self.extra.get("at_least"))
 
-    def mark_as_lower_bound(self) -> None:
-        """Record that the true value may be higher."""
+    @property
+    def is_timeout(self) -> bool:
+        """Whether this latency is only the time after which a client or a node gave up."""
+        return bool(self.extra.get("is_timeout"))
+
+    def mark_as_lower_bound(self, *, is_timeout: bool = False) -> None:
+        """Record that the true value may be higher, and whether that is because a request timed out."""
         self.extra["at_least"] = True
+        if is_timeout:
+            self.extra["is_timeout"] = True
 
 
 class MeasuredMetric(msgspec.Struct, kw_only=True):

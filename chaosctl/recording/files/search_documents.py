@@ -137,6 +137,7 @@ class SweepDocument(TypedDict):
     """For each metric, its `unit`, which direction is `better`, the number of `seeds`, and the quantiles.
 
     `at_least` names the quantiles that may be higher. `lower_bounds` and `upper_bounds` enclose those that are rough.
+    `timed_out` names the quantiles of a latency that are only the length of a timeout.
     """
     is_closed_loop: bool
     """Whether the workload has no rate. Availability is then a share of the clients' time."""
@@ -336,6 +337,8 @@ class ColumnValue(ColumnDifference):
     max: float
     seeds: int
     at_least: bool
+    timed_out: NotRequired[bool]
+    """Whether the median of a latency is only the length of a timeout."""
     lower_bound: float
     """The median of the lower bounds, for a time that has those. Otherwise 0."""
     upper_bound: float

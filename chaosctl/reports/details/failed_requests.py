@@ -57,7 +57,7 @@ def counted_requests(run: StoredRun) -> list[Call]:
 def failures_text(calls: Sequence[Call]) -> str:
     """Return "3 of 20 requests failed", or "" if all of them succeeded in time."""
     failed = [call for call in calls if not call.is_in_time]
-    have_timed_out = all(call.has_timed_out or call.error == "timeout" for call in failed)
+    have_timed_out = all(call.was_given_up for call in failed)
     return f"{len(failed)} of {len(calls)} requests {'timed out' if have_timed_out else 'failed'}" if failed else ""
 
 

@@ -33,7 +33,7 @@ from chaosctl.reports.screen.blocks import (
 from chaosctl.reports.screen.layout import ROWS, screen_lines
 from chaosctl.reports.searches.search_screen import counted, search_label
 from chaosctl.reports.wording.formatting import join_nonempty
-from chaosctl.reports.wording.numbers import at_least_text, bounds_text
+from chaosctl.reports.wording.numbers import bounds_text
 from chaosctl.reports.wording.symbols import UNICODE
 from chaosctl.support.errors import ExitCode
 from chaosctl.support.text import abbreviate, printable, shell_argument
@@ -165,11 +165,8 @@ def _trend_row(series: MetricSeries) -> TrendRow:
 
 
 def _trend_point(reading: RunValue, series: MetricSeries) -> TrendPoint:
-    if reading.at_most is None:
-        text = at_least_text(reading.at_least, series.unit, series.limits)
-    else:
-        text = bounds_text((reading.at_least, reading.at_most), series.unit, series.limits)
-    return TrendPoint(text, *reading)
+    bounds = (reading.at_least, reading.at_most or reading.at_least)
+    return TrendPoint(bounds_text(bounds, series.unit, series.limits, is_open=reading.at_most is None), *reading)
 
 
 # What was changed.

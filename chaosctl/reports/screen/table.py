@@ -5,7 +5,7 @@ Here is one:
                               before   during faults     whole run
     availability               100 %            52 %          83 %
     latency-p50                 6 ms            6 ms          6 ms
-    latency-p95                 6 ms        ≥ 902 ms          8 ms
+    latency-p95                 6 ms       timed out          8 ms
     downtime        longest outage of the majority     0.21–0.24 s
     failover-time   from a fault to the next leader         0.18 s
 """

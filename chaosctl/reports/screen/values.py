@@ -1,11 +1,13 @@
 """Writes the measurements of a run, so that a quantity has the same text wherever a report shows it."""
 
+from collections.abc import Sequence
+
 from chaosctl.analysis.metrics.outages import outages_of
 from chaosctl.analysis.verdict.thresholds import region_of, threshold_of
-from chaosctl.recording.files.measurements import MeasuredValue
+from chaosctl.recording.files.measurements import MeasuredValue, RunMetrics
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.files.verdict_document import ThresholdResult
-from chaosctl.reports.wording.numbers import at_least_text, bounds_text
+from chaosctl.reports.wording.numbers import TIMED_OUT, TIMED_OUT_AT_LIMIT, bounds_text
 
 NOT_MEASURED = "not measured"
 
@@ -20,9 +22,11 @@ def measured_text(run: StoredRun, metric: str, measured: MeasuredValue | Thresho
     if measured is None or measured.value is None or run.metrics is None:
         return ""
     text = number_text(run, metric, measured, run.metrics[metric].unit if metric in run.metrics else "")
-    if isinstance(measured, ThresholdResult) and (region := _worst_region(run, measured)):
-        return f"{text} in {region}"
-    return text
+    if isinstance(measured, MeasuredValue):
+        return TIMED_OUT if measured.is_timeout else text
+    source = _source_of(measured, run.metrics, run.experiment.workload.regions)
+    text = TIMED_OUT_AT_LIMIT.format(text) if source.is_timeout else text
+    return f"{text} in {source.region}" if source.region and not measured.region else text
 
 
 def left_out_words(run: StoredRun, threshold: ThresholdResult) -> str:
@@ -33,15 +37,12 @@ def left_out_words(run: StoredRun, threshold: ThresholdResult) -> str:
     return "without the isolated minority" if outages_of(run.recording).has_isolated_clients else ""
 
 
-def _worst_region(run: StoredRun, threshold: ThresholdResult) -> str:
-    if threshold.region or run.metrics is None:
-        return ""
-    region = region_of(threshold_of(threshold), run.metrics, run.experiment.workload.regions) or ""
-    measured = run.metrics.find(
-        threshold.metric, phase=threshold.phase, f=threshold.f or "", region=region, fault=threshold.fault or ""
-    )
-    # The stored verdict is what counts, and it may have been based on another value.
-    return region if measured and measured.bounds == threshold.bounds else ""
+def _source_of(threshold: ThresholdResult, metrics: RunMetrics, regions: Sequence[str]) -> MeasuredValue:
+    """Return the value that a threshold has judged, or an empty one if the stored verdict was based on another."""
+    side, f, fault = threshold.side or "", threshold.f or "", threshold.fault or ""
+    region = region_of(threshold_of(threshold), metrics, regions) or ""
+    measured = metrics.find(threshold.metric, phase=threshold.phase, side=side, f=f, region=region, fault=fault)
+    return measured if measured and measured.bounds == threshold.bounds else MeasuredValue(None)
 
 
 def number_text(run: StoredRun, metric: str, measured: MeasuredValue | ThresholdResult, unit: str) -> str:
@@ -51,6 +52,4 @@ def number_text(run: StoredRun, metric: str, measured: MeasuredValue | Threshold
     value = measured.value or 0
     if isinstance(measured, MeasuredValue) and metric == "availability" and measured.is_lower_bound:
         return bounds_text((value, measured.extra["at_most"]), unit, limits)
-    if measured.is_lower_bound:
-        return at_least_text(min(measured.bounds, default=value), unit, limits)
-    return bounds_text(measured.bounds or (value, value), unit, limits)
+    return bounds_text(measured.bounds or (value, value), unit, limits, is_open=measured.is_lower_bound)

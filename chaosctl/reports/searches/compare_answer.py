@@ -17,7 +17,7 @@ from chaosctl.experiment.model import SIDES
 from chaosctl.recording.files.search_documents import ColumnSummary, ComparedMetric, CompareDocument
 from chaosctl.reports.screen.answer import first_clause
 from chaosctl.reports.wording.formatting import PHASE_LABELS, slice_label
-from chaosctl.reports.wording.numbers import at_least_text, bounds_text, value_text
+from chaosctl.reports.wording.numbers import TIMED_OUT, at_least_text, bounds_text, value_text
 from chaosctl.support.text import printable
 
 CLIENT_METRICS = ("downtime", "availability", "latency-p50", "latency-p95", "throughput")
@@ -32,6 +32,7 @@ SENTENCES = {
     "downtime": "{worse} was down for {bad}{scope}, and {better} for {good}.",
 }
 ANY_SENTENCE = "{metric}{scope} was {bad} with {worse}, and {good} with {better}."
+TIMEOUT_SENTENCE = "{worse} had requests that timed out{scope}, and {name} was {good} with {better}."
 
 
 class Contrast(NamedTuple):
@@ -160,7 +161,7 @@ def cell_text(row: ComparedMetric, column: int, seeds: int) -> str:
     if value is None:
         return "-"
     if value["at_least"]:
-        text = at_least_text(value["median"], unit)
+        text = TIMED_OUT if value.get("timed_out") else at_least_text(value["median"], unit)
     elif measures_damage(row["metric"]) and not value["median"] and value["max"]:  # It would hide a rare loss.
         text = f"0, at worst {value_text(value['max'], unit)}"
     elif value["upper_bound"]:
@@ -178,8 +179,10 @@ def _contrast_sentence(
     scope = [f" on the {part} side" if part in SIDES else f" for {slice_label(part)}" for part in row["slice"]]
     if row["phase"] != ALL:
         scope.append(f" {PHASE_LABELS[row['phase']]}")
-    template = ("But " if is_reversal else "") + SENTENCES.get(contrast.metric, ANY_SENTENCE)
-    return template.format(
+    worse = row["values"][contrast.worse]
+    template = TIMEOUT_SENTENCE if worse and worse.get("timed_out") else SENTENCES.get(contrast.metric, ANY_SENTENCE)
+    return (f"But {template}" if is_reversal else template).format(
+        name=contrast.metric,
         metric=contrast.metric if is_reversal else contrast.metric.capitalize(),
         scope="".join(scope),
         worse=names[contrast.worse],

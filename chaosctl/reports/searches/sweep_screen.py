@@ -43,7 +43,7 @@ from chaosctl.reports.searches.search_screen import (
     kept_run,
     report_command,
 )
-from chaosctl.reports.wording.numbers import at_least_text, bounds_text, in_one_notation
+from chaosctl.reports.wording.numbers import TIMED_OUT, TIMED_OUT_AT_LIMIT, bounds_text, in_one_notation
 from chaosctl.reports.wording.threshold_text import limits_on, missed_limit_text, threshold_text
 from chaosctl.support.errors import ExitCode
 from chaosctl.support.text import printable, shell_argument
@@ -203,7 +203,7 @@ def _worst_value(document: SweepDocument, threshold: SweptThreshold) -> str:
         for quantile, words in ((last, "at worst"), (best, "at best")):  # A threshold may demand damage.
             is_as_wide = spread.get("upper_bounds", spread)["max"] >= max(worst.bounds, default=0)
             if spread[quantile] == worst.value and is_as_wide:
-                return f"{_cell(document, key, quantile)} {words}"
+                return f"{_cell(document, key, quantile, TIMED_OUT_AT_LIMIT)} {words}"
     number = _number(document, worst.metric, threshold["unit"], bounds, is_open=worst.is_lower_bound)
     if region := _worst_region(document, worst):
         return f"{number} in {printable(region)} at worst"
@@ -255,16 +255,18 @@ def _best_to_worst(spread: Mapping[str, Any]) -> tuple[str, str, str]:
     return ("max", "median", "min") if spread["better"] == "higher" else ("min", "median", "max")
 
 
-def _cell(document: SweepDocument, key: str, quantile: str) -> str:
+def _cell(document: SweepDocument, key: str, quantile: str, timed_out: str = TIMED_OUT) -> str:
+    """Return a quantile. `timed_out` is the text of a timeout, in which "{}" stands for its length."""
     spread = document["metrics"][key]
     bounds = [spread.get(side, spread)[quantile] for side in ("lower_bounds", "upper_bounds")]
     is_open = quantile in spread.get("at_least", ())
-    return _number(document, MetricKey.parse(key).metric, spread["unit"], bounds, is_open=is_open)
+    number = _number(document, MetricKey.parse(key).metric, spread["unit"], bounds, is_open=is_open)
+    return timed_out.format(number) if quantile in spread.get("timed_out", ()) else number
 
 
 def _number(document: SweepDocument, metric: str, unit: str, bounds: list[float], *, is_open: bool) -> str:
     limits = limits_on(metric, (each["worst"] for each in document["thresholds"]))
-    return at_least_text(bounds[0], unit, limits) if is_open else bounds_text(bounds, unit, limits)
+    return bounds_text(bounds, unit, limits, is_open=is_open)
 
 
 # The last lines.

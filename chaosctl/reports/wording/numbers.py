@@ -1,7 +1,8 @@
 """The one way in which a measured number is written. A doubt is a sign on the number, and never a clause.
 
     52 %   99.8 %   6.2 ms   0.23 s    the value, with about as many digits as a reader can use
-    ≥ 902 ms                           a lower bound, such as the latency of requests that never got a response
+    ≥ 1.50 s                           a lower bound, such as the length of an outage that never ended
+    timed out                          in place of a latency that would tell only how long the timeout is
     < 0.05 s                           an upper bound: no outage was seen, but a shorter one could have been missed
     4.87–5.08 s                        both bounds, rounded outwards
 
@@ -15,6 +16,10 @@ from collections.abc import Callable, Collection, Sequence
 from chaosctl.support.text import with_unit
 
 MAX_DECIMALS = 6
+
+TIMED_OUT = "timed out"
+TIMED_OUT_AT_LIMIT = "{} (timed out)"
+"""Beside a threshold the number stays, because it is what the limit was compared with."""
 
 Rounding = Callable[[float], int]
 
@@ -36,9 +41,11 @@ def at_least_text(value: float, unit: str, limits: Collection[float] = ()) -> st
     return "≥ " + _with_unit(digits, unit)
 
 
-def bounds_text(bounds: Sequence[float], unit: str, limits: Collection[float] = ()) -> str:
-    """Return the range in which a value lies."""
+def bounds_text(bounds: Sequence[float], unit: str, limits: Collection[float] = (), *, is_open: bool = False) -> str:
+    """Return the range in which a value lies. If it `is_open`, only its lower end is known."""
     low, high = bounds
+    if is_open:
+        return at_least_text(low, unit, limits)
     if low == high:
         return value_text(low, unit, limits)
     high_digits = _digits(high, unit, limits, math.ceil)

@@ -8,7 +8,7 @@ one significance level (Bonferroni).
 import math
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from itertools import combinations
-from statistics import median
+from statistics import median, median_high, median_low
 from typing import NamedTuple
 
 from chaosctl.analysis.facts.phases import ALL, FAULTS
@@ -44,6 +44,8 @@ class Values(NamedTuple):
     upper_bound: float = 0
     """The median of the upper bounds of the seeds, or 0."""
     lower_bound: float = 0
+    timeouts: Collection[float] = ()
+    """The latencies among `measured` that are only the length of a timeout."""
 
     @classmethod
     def of(cls, name: str, results: Mapping[int, ColumnResult]) -> "Values":
@@ -51,7 +53,8 @@ class Values(NamedTuple):
         at_most = measured | {seed: math.inf for seed in measured if name in results[seed].lower_bounds}
         lower_bounds = [result.shortest[name] for result in results.values() if name in result.shortest]
         upper_bound = median_bound(name, (result.upper_bounds for result in results.values()))
-        return cls(measured, at_most, upper_bound, median(lower_bounds or [0]))
+        timeouts = {measured[seed] for seed in measured if name in results[seed].timeouts}
+        return cls(measured, at_most, upper_bound, median(lower_bounds or [0]), timeouts)
 
     @property
     def highest_median(self) -> float:
@@ -62,6 +65,11 @@ class Values(NamedTuple):
     def is_median_exact(self) -> bool:
         """The median of 1, 2 and "at least 9" is exactly 2. That of 1, "at least 2" and 9 is only a lower bound."""
         return median(self.measured.values()) == median(self.at_most.values())
+
+    @property
+    def is_median_timeout(self) -> bool:
+        """With an even number of seeds, both in the middle must have timed out."""
+        return all(middle(self.measured.values()) in self.timeouts for middle in (median_low, median_high))
 
 
 class Differences(NamedTuple):

@@ -37,6 +37,7 @@ class MetricSpread(TypedDict):
     p95: float
     max: float
     at_least: NotRequired[list[str]]
+    timed_out: NotRequired[list[str]]
     lower_bounds: NotRequired[dict[str, float]]
     upper_bounds: NotRequired[dict[str, float]]
 
@@ -246,6 +247,9 @@ def _distribution(name: str, results: list[SeedResult]) -> MetricSpread:
     lower_bounds = [quantile for quantile in QUANTILES if measured[quantile] < at_most[quantile]]
     if lower_bounds:
         distribution["at_least"] = lower_bounds
+    timeouts = {result.metrics[name] for result in results if name in result.timeouts}
+    if timed_out := [quantile for quantile in QUANTILES if measured[quantile] in timeouts]:
+        distribution["timed_out"] = timed_out
     if lows != highs:
         distribution["lower_bounds"], distribution["upper_bounds"] = _quantiles(lows), _quantiles(highs)
     return distribution

@@ -45,8 +45,13 @@ def test_percentiles_are_by_nearest_rank():
 def test_a_failure_counts_if_its_client_had_to_wait(failure, expected, counted_as, samples):
     slowest = with_latencies([10, 20], [failure]).metric("latency-max")
     assert (claim_of(slowest), slowest.samples) == (expected, samples)
-    slowest.extra.pop("at_least", None)
+    assert slowest.extra.pop("is_timeout", False) == slowest.extra.pop("at_least", False)
     assert slowest.extra == {counted_as: 1}
+
+
+def test_a_response_that_came_later_than_a_timeout_is_a_lower_bound_and_no_timeout():
+    slowest = with_latencies([10, 20], [TIMEOUT, (1800, "ok")]).metric("latency-max")
+    assert (claim_of(slowest), slowest.is_timeout) == (AtLeast(1800), False)
 
 
 @pytest.mark.thorough

@@ -91,6 +91,16 @@ def test_a_lower_bound_is_never_the_lower_value():
     assert "≥ 1.00 s" in screen_of(unended, column_of(downtime__all=0.5)).answer
 
 
+def test_the_length_of_a_timeout_is_not_given_as_a_latency():
+    hung = column_of(latency_p95__all=902)
+    for result in hung:
+        result.lower_bounds = result.timeouts = ("latency-p95/all",)
+    screen = screen_of(hung, column_of(latency_p95__all=6))
+    assert screen.table.rows == [["latency-p95", "timed out", "6 ms"]]
+    assert "timed out" in screen.answer
+    assert "902" not in screen.answer
+
+
 def test_a_busy_machine_makes_no_difference():
     disturbed = column_of(throughput__all=1)
     for result in disturbed:
