@@ -120,14 +120,16 @@ def assert_outages_agree(texts, game):
 
 
 def assert_requests_agree(texts, game, run):
-    failed, total = map(int, the_only(FAILURES, texts) or (0, 0))
+    failed = sum(run.metrics.find("operations", type=each).value for each in ("fail", "info", "late"))
+    stated, total = map(int, the_only(FAILURES, texts) or (0, 0))
+    assert stated == failed or (not stated and run.verdict.verdict == "unknown")  # That tells its reason instead.
     legend = re.search(r"((?:\d+ [a-z ]+)+)available within the timeout", texts["HTML"])[1]
     counts = {label: int(count) for count, label in re.findall(r"(\d+) ([a-z ]+) ", legend)}
     assert sum(counts.get(label, 0) for label in FAILED) == failed
     assert sum(map(int, re.findall(r"(\d+) of \d+ requests", game))) == failed
-    assert sum(run.metrics.find("operations", type=each).value for each in ("fail", "info", "late")) == failed
-    if failed:
+    if stated:
         assert sum(counts.get(label, 0) for label in SUCCESSES) == total - failed
+    if failed:
         reasons = reasons_by_phase(run)["all"]
         assert sum(reason.operations for reason in reasons) == failed
 

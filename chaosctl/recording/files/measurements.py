@@ -112,6 +112,12 @@ class MeasuredValue(msgspec.Struct):
         return list(self.extra.get("bounds", ()))
 
     @property
+    def ends(self) -> tuple[float, float | None]:
+        """The least and the most that the true value may be. A lower bound has None for the most."""
+        least, most = self.bounds or [self.value or 0] * 2
+        return least, None if self.is_lower_bound else most
+
+    @property
     def upper_bound(self) -> float:
         """The higher of its `bounds`, or 0 without any."""
         return max(self.bounds, default=0)

@@ -71,9 +71,7 @@ def brief_clauses(run: StoredRun) -> list[str]:
     availability = measured_text(run, "availability", overall_value(run, "availability"))
     if not counted_outages(run.recording):
         return [f"{availability} succeeded"] if availability else []
-    if not _failures_clause(run):
-        return [f"downtime {_downtime_text(run)}", "waited out"]
-    return [f"downtime {_downtime_text(run)}", f"{availability} succeeded"]
+    return [f"downtime {_downtime_text(run)}", f"{availability} succeeded" if _failures_clause(run) else "waited out"]
 
 
 # The requests.

@@ -81,15 +81,14 @@ def calls_between(recording: Recording, start_ns: int, until_ns: int) -> list[Ca
     An operation normally belongs to the time at which it was due. If it was under way when a fault began, and suffered
     from it, it counts from the start of that fault.
     """
-    times_ns, calls = _calls_by_time(recording)
-    return calls[bisect_left(times_ns, start_ns) : bisect_left(times_ns, until_ns)]
+    calls, time_of = _calls_by_time(recording), demand_of(recording).attributed_time_ns
+    return calls[bisect_left(calls, start_ns, key=time_of) : bisect_left(calls, until_ns, key=time_of)]
 
 
 @cached_per_recording
-def _calls_by_time(recording: Recording) -> tuple[list[int], list[Call]]:
+def _calls_by_time(recording: Recording) -> list[Call]:
     demand = demand_of(recording)
-    calls = sorted(demand.calls, key=demand.attributed_time_ns)
-    return list(map(demand.attributed_time_ns, calls)), calls
+    return sorted(demand.calls, key=demand.attributed_time_ns)
 
 
 def _leaders_text(recording: Recording, fault: FaultPeriod, until_ns: int) -> str:
