@@ -183,7 +183,7 @@ class ScenarioResult(FrozenRecord, frozen=True, kw_only=True):
     fails_if_repeated: bool = False
     """Whether its failure after a retry does not count, because a second request fails it even without a fault."""
     is_inconclusive: bool = False
-    """Whether the scenario has failed, but an error of a later write or a lost WebSocket may explain that."""
+    """Whether the scenario has failed, but a server error of one of its later writes may explain that."""
 
 
 class RecoveryResult(FrozenRecord, frozen=True, kw_only=True):

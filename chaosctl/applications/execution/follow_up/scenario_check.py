@@ -59,7 +59,8 @@ class ScenarioCheck:
         last_replies = replies[-len(iterations.steps) :]  # One per step, without the attempts before a retry.
         failure = await iterations.finish(last_replies, work_wait)
         if failure is None:
-            return ScenarioResult(has_timed_out=iterations.has_given_up)
+            is_inconclusive = any(playback.has_failed_after_write_error for playback in iterations.playbacks)
+            return ScenarioResult(has_timed_out=iterations.has_given_up, is_inconclusive=is_inconclusive)
         runs = self.harness.reference.runs_of(trial.requests[:1])
         if not trial.race and reports_unfinished_work(trial.answers[-1], runs, self.harness.redactor):
             return ScenarioResult(has_unfinished_answer=True)

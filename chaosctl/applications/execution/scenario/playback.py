@@ -208,6 +208,13 @@ class Playback:
                 return True
         return False
 
+    @property
+    def has_failed_after_write_error(self) -> bool:
+        """Whether the scenario has failed, and one of its writes after the fault got an error, even in its retries."""
+        if self.iteration is None or not self.iteration.exit_status:
+            return False
+        return any(reply.is_error and not request.is_safe for request, reply in self.exchanges_after_fault)
+
     def transcript(self) -> Transcript:
         exchanges = {
             step.number: (each.http, each.response) for step, each in self.request_by_step.items() if each.http
@@ -282,8 +289,7 @@ class Playback:
             return ScenarioEnd.INCONCLUSIVE
         if self.iteration is None or self.iteration.exit_status == 0:  # An operation has no assertions.
             return ScenarioEnd.PASSED
-        has_write_failed = any(reply.is_error and not request.is_safe for request, reply in self.exchanges_after_fault)
-        if has_write_failed or self.iteration.has_lost_websocket or self.has_given_up:
+        if self.has_failed_after_write_error or self.iteration.has_lost_websocket or self.has_given_up:
             return ScenarioEnd.INCONCLUSIVE
         return ScenarioEnd.FAILED
 

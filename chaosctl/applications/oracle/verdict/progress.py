@@ -5,7 +5,7 @@ at which the fault waits does not come.
 """
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator, Sequence
 
 from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.applications.records.exploration import Search, TriedRequest
@@ -13,13 +13,21 @@ from chaosctl.applications.records.trials import Trial
 from chaosctl.applications.records.warm_up import KnownRequest, WarmUp
 
 
-def gaps_of_timed_out_scenarios(trials: Iterable[Trial]) -> Iterator[str]:
-    """Yield one gap for all trials in which the scenario's assertions have no result."""
+def gaps_of_unfinished_scenarios(trials: Sequence[Trial]) -> Iterator[str]:
+    """Yield one gap for each reason why the scenario's assertions have no result in some trials."""
     names = [trial.name for trial in trials if trial.scenario.has_timed_out]
     if names:
         yield (
             f"The scenario timed out before its assertions in {count_text(len(names), 'trial')}, while chaosctl held a "
             "response. Raise or remove the timeout of the scenario's HTTP client. "
+            f"The first such trial: {names[0]}."
+        )
+    # An outage explains the error, and is a symptom of its own.
+    names = [trial.name for trial in trials if trial.scenario.is_inconclusive and not trial.outage]
+    if names:
+        yield (
+            f"The scenario failed in {count_text(len(names), 'trial')}, after one of its later writes got a server "
+            "error. The fault may have caused that error. "
             f"The first such trial: {names[0]}."
         )
 

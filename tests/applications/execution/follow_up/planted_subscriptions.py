@@ -5,7 +5,7 @@ A cancellation revokes the access at once, and refunds in the background. After 
 careful    does just that
 forgets    revokes nothing in a retry
 dead-pool  like forgets, and the first read after a retry gets an error, as from a dead connection
-corrupts   like careful, but after a retry each read of that user gets an error
+corrupts   like careful, but after a retry each later request of that user gets an error
 """
 
 import os
@@ -43,6 +43,11 @@ class Handler(BaseHTTPRequestHandler):
             raise ConnectionError(dead_connections.pop())
         assert self.path.rpartition("/")[2] not in corrupt_users
         self.answer(store.get(self.path[1:].replace("/", ":")) or b"none")
+
+    def do_PUT(self):
+        assert self.path.rpartition("/")[2] not in corrupt_users
+        store.set(self.path[1:].replace("/", ":"), "noted")
+        self.answer(b"")
 
     def answer(self, body):
         self.send_response(200)

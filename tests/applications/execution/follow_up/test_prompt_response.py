@@ -65,3 +65,8 @@ def test_a_client_that_cannot_wait_long_enough_proves_nothing(assertion, fault):
 def test_an_assertion_counts_although_its_read_gets_a_server_error(habit):
     result = run(habit, "", IS_REVOKED, late_s=0.3)
     assert (result.verdict, "The scenario fails" in result.why) == ("fail", True), result
+
+
+@pytest.mark.parametrize(("habit", "verdict"), [("careful", "pass"), ("corrupts", "unknown")])
+def test_a_scenario_that_fails_at_a_later_write_gives_no_pass(habit, verdict):
+    assert (result := run(habit, "", "curl -fsX PUT {url}/access/{id}", late_s=0.3)).verdict == verdict, result
