@@ -83,4 +83,4 @@ class Command(Fault):
 
     def clause(self, hit: Hit, names: Names) -> str:
         for_whom = f" for {names.of(hit.targets)}" if hit.targets else ""
-        return f'the command "{" ".join(self.start)}" runs{for_whom}'
+        return f'the command "{" ".join(self.start)}" {names.verb("runs", "ran")}{for_whom}'

@@ -264,7 +264,7 @@ class LinkFault(Fault):
             _messages_phrase               link_phrase              effect_phrase
         """
         phrase = self.effect_phrase()
-        are = "is" if self.message_limit() == 1 else "are"
+        are = names.be(self.message_limit())
         if not phrase:
             return ""
         return f"{self._messages_phrase(hit)}{self.link_phrase(hit, names)} {are} {phrase}"
@@ -545,7 +545,7 @@ class Reset(LinkFault):
 
     def clause(self, hit: Hit, names: Names) -> str:
         phrase = "reset at random" if self.probability < 1 else "reset"
-        return f"connections{self.link_phrase(hit, names)} are {phrase}"
+        return f"connections{self.link_phrase(hit, names)} {names.verb('are', 'were')} {phrase}"
 
     def remark(self, hit: Hit, label: str) -> str:
         return "connection reset"
@@ -577,7 +577,7 @@ class HalfOpen(LinkFault):
             effect.reset = 1.0  # The connection of that message is lost, and `is_half_open` makes that silent.
 
     def clause(self, hit: Hit, names: Names) -> str:
-        return f"connections{self.link_phrase(hit, names)} are half-open"
+        return f"connections{self.link_phrase(hit, names)} {names.verb('are', 'were')} half-open"
 
 
 class Status(LinkFault):
@@ -605,7 +605,8 @@ class Status(LinkFault):
         label = hit.label or self.message_type or ""
         # Without a label, only the traffic shows whether the link carries requests or mails.
         for_mail = "" if label else f" (emails with {smtp_code(self.status)})"
-        return f"calls{self.link_phrase(hit, names)} fail with status {self._code_for(label)}{for_mail}"
+        fail = names.verb("fail", "failed")
+        return f"calls{self.link_phrase(hit, names)} {fail} with status {self._code_for(label)}{for_mail}"
 
     def remark(self, hit: Hit, label: str) -> str:
         return f"rejected with {self._code_for(label)}"

@@ -40,12 +40,12 @@ Cut = tuple[str, str]
 """A blocked link: (sender, receiver)."""
 
 PHRASE_BY_SHAPE = {
-    "star": "leaves {} as the only link between the other nodes",
-    "bridge": "splits the nodes, and only {} reaches both halves",
-    "chain": "leaves only a chain of connections, with {} at one end",
-    "ring": "leaves each node connected to a different majority",
+    "star": "{leaves} {centre} as the only link between the other nodes",
+    "bridge": "{splits} the nodes, and only {centre} {reaches} both halves",
+    "chain": "{leaves} only a chain of connections, with {centre} at one end",
+    "ring": "{leaves} each node connected to a different majority",
 }
-"""What a partition of each of these shapes does. `{}` is the node at its centre."""
+"""What a partition of each of these shapes does."""
 
 
 class _ResolvedPartition(NamedTuple):
@@ -207,23 +207,30 @@ class Partition(Fault):
         We describe the first of these that the partition has: a named shape, groups of nodes, or blocked links. If the
         links are exactly those between two groups, we describe those groups.
         """
+        blocks = names.verb("blocks", "blocked")
         if self.shape in PHRASE_BY_SHAPE:
-            return f"partition {PHRASE_BY_SHAPE[self.shape].format(name_nodes(hit.targets[:1]))}"
+            return "partition " + PHRASE_BY_SHAPE[self.shape].format(
+                centre=name_nodes(hit.targets[:1]),
+                leaves=names.verb("leaves", "left"),
+                splits=names.verb("splits", "split"),
+                reaches=names.verb("reaches", "reached"),
+            )
         if self.shape == "link":
             left, right = names.of(hit.sources), names.of(hit.dests)
             links = f"link between {left} and {right}" if len(hit.targets) == 2 else f"links of {left} with {right}"
-            return f"partition blocks the {links}"
+            return f"partition {blocks} the {links}"
         if hit.regions:
             members = f": {names.of(hit.targets)}" if hit.targets else ""
-            return f"partition isolates the {plural(len(hit.regions), 'region')} {name_nodes(hit.regions)}{members}"
+            regions = f"{plural(len(hit.regions), 'region')} {name_nodes(hit.regions)}"
+            return f"partition {names.verb('isolates', 'isolated')} the {regions}{members}"
 
         groups = hit.groups or sides_of({(source, dest) for source, dest in hit.partitioned_links}, names.all_nodes)
         if hit.groups or len(groups) == 2:
             return f"partition {_split_phrase(groups, names)}"
         if self.shape == "one-way" and hit.partitioned_links:
-            return f"one-way partition blocks all messages{_direction_phrase(hit.partitioned_links, names)}"
+            return f"one-way partition {blocks} all messages{_direction_phrase(hit.partitioned_links, names)}"
         undirected_links = {frozenset(link) for link in hit.partitioned_links}
-        return f"partition blocks {len(undirected_links)} links"
+        return f"partition {blocks} {len(undirected_links)} links"
 
     def remark(self, hit: Hit, label: str) -> str:
         return "blocked"
@@ -450,12 +457,12 @@ def _split_phrase(groups: Sequence[Sequence[str]], names: Names) -> str:
     smallest_first = sorted(groups, key=len)
     sides = [", ".join(names.of([node]) for node in group) for group in smallest_first]
     if len(groups) != 2:
-        return f"splits the nodes into {' | '.join(sides)}"
+        return f"{names.verb('splits', 'split')} the nodes into {' | '.join(sides)}"
 
     smaller, larger = smallest_first
     if len(smaller) == 1 and len(larger) > 1:
-        return f"isolates {sides[0]}"
-    return f"separates {sides[0]} from {sides[1]}"
+        return f"{names.verb('isolates', 'isolated')} {sides[0]}"
+    return f"{names.verb('separates', 'separated')} {sides[0]} from {sides[1]}"
 
 
 def sides_of(blocked: Collection[tuple[str, str]], all_nodes: Sequence[str]) -> list[list[str]]:

@@ -112,7 +112,7 @@ class ForeignFault(Fault):
     """Its own keys."""
 
     def clause(self, hit: Hit, names: Names) -> str:
-        return self.sentence
+        return "" if names.is_past else self.sentence  # It was recorded only in the present tense.
 
 
 def as_recorded(fault: Fault, hit: Hit | None, names: Names) -> Fault:

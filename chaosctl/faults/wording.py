@@ -16,10 +16,18 @@ MAX_NAMES = 5
 
 
 class Names(NamedTuple):
-    """The nodes of a run, for a sentence about some of them."""
+    """The nodes of a run, for a sentence about some of them, and the tense of that sentence."""
 
     all_nodes: Sequence[str]
     roles: Roles = NO_ROLES
+    is_past: bool = False
+
+    def verb(self, present: str, past: str) -> str:
+        return past if self.is_past else present
+
+    def be(self, count: int | None) -> str:
+        """Return "is", "are", "was" or "were"."""
+        return self.verb("is", "was") if count == 1 else self.verb("are", "were")
 
     def of(self, nodes: Sequence[str]) -> str:
         return name_nodes(nodes, self.roles)
@@ -44,7 +52,3 @@ def name_nodes(nodes: Sequence[str], roles: Roles = NO_ROLES) -> str:
         return f"{len(nodes)} nodes"
     names = [f"{node} ({roles[node]})" if roles.get(node) else node for node in nodes]
     return printable(" and ".join(names) if len(names) == 2 else ", ".join(names))
-
-
-def is_or_are(nodes: Sequence[str]) -> str:
-    return "is" if len(nodes) == 1 else "are"

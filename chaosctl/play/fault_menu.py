@@ -9,7 +9,7 @@ from itertools import product
 from typing import Any, NamedTuple
 
 from chaosctl.experiment.values import TomlTable, duration_text
-from chaosctl.faults.wording import is_or_are, name_nodes
+from chaosctl.faults.wording import Names, name_nodes
 from chaosctl.play.moves import Action, MoveRefused, PlayerCommand, PlayerFault
 from chaosctl.recording.recording import RunInfo
 from chaosctl.recording.records import MessageRow
@@ -241,4 +241,4 @@ def _target(nodes: list[str]) -> str | list[str]:
 
 def _nodes_are(nodes: list[str]) -> str:
     """Return the start of a sentence, such as "n1 is"."""
-    return f"{name_nodes(nodes)} {is_or_are(nodes)}"
+    return f"{name_nodes(nodes)} {Names(nodes).be(len(nodes))}"

@@ -10,7 +10,7 @@ from chaosctl.faults.row import FaultRow
 from chaosctl.reports.details.anomalies import found_anomalies, ruled_out_anomalies
 from chaosctl.reports.sequence.of_run import diagram_of
 from chaosctl.reports.timeline.facts import facts_of
-from chaosctl.reports.wording.fault_text import past_fault_clause
+from chaosctl.reports.wording.fault_text import fault_clause, past_fault_clause
 from chaosctl.support.registry import load
 from tests.reports.printed import report_of, unwrapped
 
@@ -83,4 +83,6 @@ def test_every_kind_of_fault_can_be_told_in_the_past_tense(kind):
     fault_class = load(FAULTS[kind])
     keys = tomllib.loads(f'fault = {{ kind = "{kind}", {fault_class.example} }}')["fault"]
     row = FaultRow(time=0, occurrence=0, name="x", fault=fault_class(**keys), phase="applied", targets=["n1"])
-    assert "was injected" not in past_fault_clause(row, ["n1", "n2"], {}), "add its verb to PAST_TENSE"
+    past = past_fault_clause(row, ["n1", "n2"], {})
+    assert "was injected" not in past
+    assert past != fault_clause(row, ["n1", "n2"], {}), "word its verb with `Names.verb`"

@@ -114,7 +114,9 @@ def result_of_prefix(reads: list[Call]) -> CheckResult:
     """
     if not reads:
         return untested("No read succeeded.")
-    return passed("Every read was valid. The run has no final reads, which would show a loss.", reads=len(reads))
+    return passed("Every read was valid.", reads=len(reads)).with_detail(
+        "The run has no final reads, which would show a loss."
+    )
 
 
 def marks_final_reads(recording: Recording) -> bool:

@@ -28,6 +28,7 @@ from collections.abc import Iterable
 
 from chaosctl.recording.event_types.runner import MachineBusy, MessagesLate, RateNotKept
 from chaosctl.recording.events import events_of
+from chaosctl.recording.files.verdict_document import Reason
 from chaosctl.recording.recording import Recording
 from chaosctl.recording.spans import Span, intersect_spans, merge_spans, total_length_ns
 from chaosctl.support.text import plural
@@ -87,7 +88,7 @@ def disturbed_spans(delays: Iterable[Delay], min_delay_ns: float = 0) -> list[Sp
 # What to tell the user.
 
 
-def describe_disturbance(recording: Recording, *, with_short_delays: bool = False) -> str | None:
+def describe_disturbance(recording: Recording, *, with_short_delays: bool = False) -> Reason | None:
     """Return how the machine disturbed the run, and what to do about it; None if the run is not disturbed.
 
     A delay normally counts only if it is longer than the system's timeouts allow. With `with_short_delays`, shorter
@@ -106,11 +107,11 @@ def describe_disturbance(recording: Recording, *, with_short_delays: bool = Fals
     return _describe_missed_rate(recording) or stall or _describe_late_messages(recording)
 
 
-def describe_busy_machine(recording: Recording) -> str | None:
+def describe_busy_machine(recording: Recording) -> Reason | None:
     """Describe the longest delay, with advice. Return None if none was recorded."""
     for event in events_of(recording, MachineBusy):
         if event.is_saturated:
-            return f"{describe_own_load(recording)}. {_advice(recording)}"
+            return Reason(f"{describe_own_load(recording)}.", advice=_advice(recording))
         # chaosctl records the event under its own name. If that is also the name of the process, it waited itself.
         process = "chaosctl" if event.process == event.node else event.process
         effect = "which can change the result"
@@ -158,17 +159,18 @@ def _is_costly(event: MachineBusy, recording: Recording) -> bool:
     return event.delay_ns > MAX_BRIEF_DELAY_NS or time_lost_ns(recording, 0, end_ns) > MAX_LOST_SHARE * end_ns
 
 
-def _describe_missed_rate(recording: Recording) -> str | None:
+def _describe_missed_rate(recording: Recording) -> Reason | None:
     """Describe how late chaosctl sent operations, with advice. Return None if it kept the rate."""
     for event in events_of(recording, RateNotKept):
-        return (
+        return Reason(
             f"chaosctl could not sustain the rate: {event.late} of {event.due} operations were late, "
-            f"by up to {event.lag_ns / NS_PER_MS:.0f} ms. Reduce workload.rate, or stop other programs."
+            f"by up to {event.lag_ns / NS_PER_MS:.0f} ms.",
+            advice="Reduce workload.rate, or stop other programs.",
         )
     return None
 
 
-def _describe_late_messages(recording: Recording) -> str | None:
+def _describe_late_messages(recording: Recording) -> Reason | None:
     """Return by how much the machine delayed all messages, and what to do about it; None if it hardly did."""
     for event in events_of(recording, MessagesLate):
         symptom = f"it delayed each message by {event.mean_ns / NS_PER_MS:.1f} ms on average"
@@ -176,9 +178,9 @@ def _describe_late_messages(recording: Recording) -> str | None:
     return None
 
 
-def _busy_text(recording: Recording, symptom: str) -> str:
+def _busy_text(recording: Recording, symptom: str) -> Reason:
     cause = describe_own_load(recording) or "The machine was busy"
-    return f"{cause}: {symptom}. {_advice(recording)}"
+    return Reason(f"{cause}: {symptom}.", advice=_advice(recording))
 
 
 def _advice(recording: Recording) -> str:

@@ -37,7 +37,7 @@ from chaosctl.analysis.findings.advice import capacity_advice, load_key, short_t
 from chaosctl.analysis.findings.busy_machine import describe_busy_machine, time_lost_ns
 from chaosctl.analysis.findings.inconclusive_reason import CoverageGap
 from chaosctl.analysis.findings.overload import OVERLOADED, describe_backlog, rate_advice
-from chaosctl.analysis.findings.result import Advice, CheckResult, Verdict
+from chaosctl.analysis.findings.result import Advice, CheckResult, Reason, Verdict
 from chaosctl.recording.event_types.runner import RateNotKept, ServerExited, ServerKilled, ServerStarted
 from chaosctl.recording.events import events_of
 from chaosctl.recording.files.verdict_document import Overdue
@@ -226,8 +226,8 @@ def as_suspected(result: CheckResult, reason: str, advice: Advice | None = None)
 
 def suspected_on_busy_machine(result: CheckResult, recording: Recording) -> CheckResult:
     """Return a failed result as suspected, because the delays of the machine can explain it."""
-    busy = describe_busy_machine(recording) or ""
-    return replace(as_suspected(result, busy), disturbance=busy)
+    busy = describe_busy_machine(recording) or Reason("")
+    return replace(as_suspected(result, busy.claim, Advice(busy.advice)), disturbance=busy.text)
 
 
 # Advice to run longer. A result carries it as numbers (`more_time_s`), so that several checks can agree on one value.

@@ -23,7 +23,7 @@ from typing import NamedTuple
 from chaosctl.analysis.facts.overloads import overloads_of
 from chaosctl.analysis.facts.transactions import without_lock_conflicts
 from chaosctl.analysis.findings.advice import capacity_advice, error_text, load_key, timeout_advice
-from chaosctl.analysis.findings.result import Advice
+from chaosctl.analysis.findings.result import Advice, Reason
 from chaosctl.recording.calls import Call, calls_of, workload_calls
 from chaosctl.recording.event_types.runner import IterationFailed, ScenarioLearned, StepEnded
 from chaosctl.recording.events import events_of
@@ -71,22 +71,24 @@ class OverloadReason(NamedTuple):
 
     reason: str
     advice: Advice
+    detail: str = ""
 
 
 def why_overloaded(recording: Recording) -> OverloadReason | None:
     """Return which simulated node was still overloaded when the load ended, or how the default rate was too high."""
     overloads = overloads_of(recording)
+    worst = describe_overloads(recording)
     if overloads and overloads[0].is_lasting:
         advice = capacity_advice(recording)
         if recording.faults or "stages" in recording.info.load.load_keys:  # The cause of the overload may be over.
             advice = Advice(f"{advice.text} To give it more time to recover, raise `grace`.")
-        return OverloadReason(describe_overloads(recording), advice)
+        return OverloadReason(worst.claim, advice, worst.detail)
 
     has_default_rate = bool(recording.info.load.default_rate)
     if not has_default_rate:
         return None
     if overloads:  # Even one that has ended counts, because nobody caused it on purpose.
-        return OverloadReason(describe_overloads(recording), capacity_advice(recording))
+        return OverloadReason(worst.claim, capacity_advice(recording), worst.detail)
     calm_calls = _calm_calls(recording)
     if reason := describe_backlog(recording) or _describe_lock_conflicts(recording, calm_calls):
         return OverloadReason(reason, rate_advice(recording))
@@ -119,11 +121,11 @@ def has_contention(recording: Recording) -> bool:
     return has_lock_conflicts or bool(overloads_of(recording) or describe_backlog(recording))
 
 
-def describe_overloads(recording: Recording) -> str:
-    """Return sentences about the worst overload of a simulated node, or "" if there was none."""
+def describe_overloads(recording: Recording) -> Reason:
+    """Describe the worst overload of a simulated node. The claim is "" if there was none."""
     overloads = overloads_of(recording)
     if not overloads:
-        return ""
+        return Reason("")
     worst = overloads[0]
     until = "until the load ended" if worst.is_lasting else f"to {worst.end_ns / NS_PER_S:.1f} s"
     queue = f"up to {worst.queue} {plural(worst.queue, 'message')} in its queue"
@@ -132,10 +134,12 @@ def describe_overloads(recording: Recording) -> str:
         f"{worst.node} was overloaded from {worst.start_ns / NS_PER_S:.1f} s {until}: "
         f"{100 * worst.utilization:.0f} % busy, {queue}, waits of up to {worst.wait_ns / NS_PER_S:.3g} s{dropped}."
     )
+    details = []
     if worst.utilization < MIN_UTILIZATION and worst.dropped:
-        text += " It was mostly idle, so cpu.queue is too short for its bursts of messages."
-    others = sorted({overload.node for overload in overloads} - {worst.node})
-    return f"{text} Also overloaded: {', '.join(others)}." if others else text
+        details.append("It was mostly idle, so cpu.queue is too short for its bursts of messages.")
+    if others := sorted({overload.node for overload in overloads} - {worst.node}):
+        details.append(f"Also overloaded: {', '.join(others)}.")
+    return Reason(text, " ".join(details))
 
 
 def describe_backlog(recording: Recording) -> str:

@@ -110,10 +110,9 @@ def _in_time_order(
     Reports show this history, because only in it does each row have the time that the file gives it.
     """
     if not imported.sorted_by_time:
-        why = (
-            "Sorted by time, the rows are not a valid history. Correct the times, or remove them if the order is right."
-        )
-        return history, dict.fromkeys(results, untested(why))
+        invalid = untested("Sorted by time, the rows are not a valid history.")
+        advice = "Correct the times, or remove them if the order is right."
+        return history, dict.fromkeys(results, invalid.with_advice(advice))
     recording = replace(imported.recording, operations=imported.sorted_by_time)
     by_time = prepare_history(path, replace(imported, recording=recording), options)
     return by_time, {name: _if_agreed(result, _run_check(name, by_time)) for name, result in results.items()}
@@ -123,8 +122,8 @@ def _if_agreed(by_rows: CheckResult, by_time: CheckResult) -> CheckResult:
     """Return a result only if both orders give it, because we cannot know whether the rows or the clocks are wrong."""
     if by_rows.result is by_time.result:
         return by_time
-    return untested(
-        f'The order of the rows gives "{by_rows.result}", but that of their times gives "{by_time.result}". '
+    why = f'The order of the rows gives "{by_rows.result}", but that of their times gives "{by_time.result}".'
+    return untested(why).with_advice(
         "If the times are right, sort the rows by them and remove any indexes. Otherwise remove the times."
     )
 

@@ -25,6 +25,7 @@ from chaosctl.faults.row import FaultRow
 from chaosctl.node.pattern import VulnerableStep
 from chaosctl.recording.event_types.transactions import HeuristicDecision
 from chaosctl.recording.events import events_of, node_events
+from chaosctl.recording.files.verdict_document import Reason
 from chaosctl.recording.recording import Recording
 from chaosctl.support.text import plural
 
@@ -68,16 +69,16 @@ def missed_step(recording: Recording) -> MissedStep | None:
     return None
 
 
-def describe_misses(by_seed: Sequence[MissedStep | None]) -> str:
-    """Return in how many seeds a fault missed, and how to aim it, without a capital letter. "" if it never did."""
+def describe_misses(by_seed: Sequence[MissedStep | None]) -> Reason:
+    """Return in how many seeds a fault missed, without a capital letter, and how to aim it. Empty if it never did."""
     misses = [missed for missed in by_seed if missed]
     if not misses:
-        return ""
+        return Reason("")
     first = misses[0]
     count = sum(missed.fault == first.fault for missed in misses)
-    return (
-        f"{first.fault} {CAUGHT_NONE} in {count} of {len(by_seed)} {plural(len(by_seed), 'seed')}, "
-        f"where {first.metric} understates its cost. To catch one, {first.advice}."
+    return Reason(
+        f"{first.fault} {CAUGHT_NONE} in {count} of {len(by_seed)} {plural(len(by_seed), 'seed')}.",
+        advice=f"In those seeds, {first.metric} understates its cost. To catch one, {first.advice}.",
     )
 
 

@@ -146,7 +146,7 @@ def _main_reason(
 def _disturbance(recording: Recording, results: Sequence[VerdictReason | CheckResult | ThresholdResult]) -> str:
     """Return how a busy machine disturbed the run, or "" if it did not."""
     if disturbance := describe_disturbance(recording):
-        return disturbance
+        return disturbance.text
     # A delay that is too brief to disturb the run may still have left one result unknown.
     for result in results:
         if result.disturbance:

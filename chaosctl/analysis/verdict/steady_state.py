@@ -36,6 +36,7 @@ from chaosctl.recording.calls import Call, calls_named, calls_of
 from chaosctl.recording.events import was_emitted
 from chaosctl.recording.recording import Recording
 from chaosctl.recording.records import ORDINARY_REJECTIONS
+from chaosctl.support.text import join_sentences
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
 
 STEADY_WINDOW_NS = 500 * NS_PER_MS
@@ -87,17 +88,17 @@ def why_not_steady(recording: Recording) -> list[CoverageGap]:
     return problems
 
 
-def _unsteady(reason: str, advice: Advice | None) -> CoverageGap:
-    return CoverageGap("unsteady", reason, advice)
+def _unsteady(reason: str, advice: Advice | None, *details: str) -> CoverageGap:
+    return CoverageGap("unsteady", reason, advice, join_sentences(*details))
 
 
 def _overload_in(recording: Recording, window: _SteadyWindow) -> CoverageGap | None:
     """Return a reason with advice if a queue had built up before the first fault, or None."""
     if any(each.start_ns < window.fault_ns and window.start_ns < each.end_ns for each in overloads_of(recording)):
-        reason = f"{describe_overloads(recording)} That began before the first fault."
-        return _unsteady(reason, capacity_advice(recording))
+        worst = describe_overloads(recording)
+        return _unsteady(worst.claim, capacity_advice(recording), worst.detail, "That began before the first fault.")
     if backlog := describe_backlog(recording):
-        return _unsteady(f"The load is too high. {backlog}", rate_advice(recording))
+        return _unsteady("The load is too high.", rate_advice(recording), backlog)
     return None
 
 

@@ -306,7 +306,9 @@ class ColumnSummary(TypedDict):
     disturbed: int
     """The number of seeds whose metrics a busy machine changed."""
     missed_step: str
-    """In how many seeds a fault caught no transaction, and how to aim it. Empty if there are none."""
+    """In how many seeds a fault caught no transaction. Empty if there are none."""
+    missed_step_advice: NotRequired[str]
+    """How to aim that fault."""
     over_time: list[Series]
     why: dict[str, SeedWithReason]
     """For each verdict, the first seed that had it."""

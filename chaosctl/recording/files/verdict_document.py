@@ -2,7 +2,7 @@
 
 `verdict/` fills it in, and reports read it back. Field names are keys of that file. `result` is the verdict of
 one check or threshold. Its reason has three fields, which `Reason` explains: `claim`, `detail` and `advice`. Reports
-choose among them, and never cut one. `why` has them all, and nothing but the JSON output uses `why_without_advice`.
+choose among them, and never cut one. `why` has them all.
 
 A result is *suspected* if it looks like a failure, but a short run or a busy machine could also explain it. Its verdict
 is unknown. The settings `grace` and `settle` give a run more time.
@@ -157,6 +157,8 @@ class Cycle(msgspec.Struct, kw_only=True):
     name: str
     meaning: str
     steps: list[CycleStep] = []
+    is_claimed: bool = True
+    """Whether the claim of the result is about this cycle. A graver anomaly, such as a dirty read, may have none."""
 
 
 class Rank(IntEnum):

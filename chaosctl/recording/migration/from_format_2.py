@@ -12,6 +12,8 @@ def _result(result: Table, prefix: str = "") -> None:
     finding = result.get("why_without_advice") or why
     result.setdefault("claim", finding.removeprefix(prefix))
     result.setdefault("advice", why.removeprefix(finding).strip() if why.startswith(finding) else "")
+    if cycle := result.get("cycle"):
+        cycle.setdefault("is_claimed", why.startswith(cycle["name"]))
 
 
 def _verdict(verdict: Table, _source: OldFile) -> None:

@@ -30,6 +30,7 @@ from chaosctl.analysis.verdict.checking import skipped_checks
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.files.verdict_document import Anomaly, CheckResult, CountedAnomaly, Damage, Rank, Verdict
 from chaosctl.reports.details.tables import overall_value
+from chaosctl.support.text import as_clause
 from chaosctl.support.user_code import is_user_file
 
 
@@ -94,7 +95,7 @@ def _anomalies_of_check(
         if damage.effect == CAME_BACK or set(forbidden).isdisjoint(damage.counted_as):
             anomalies.append(FoundAnomaly(damage.text, name, damage=damage))
     if not anomalies and is_user_file(name) and is_about_consistency(check):
-        return [FoundAnomaly(check.why.removesuffix("."), name)]  # Only its author knows what its failure means.
+        return [FoundAnomaly(as_clause(check.claim), name)]  # Only its author knows what its failure means.
     return anomalies
 
 

@@ -60,9 +60,9 @@ def answer_of(run: StoredRun) -> str:
     """Return the printable answer of a run with any verdict, or without one."""
     verdict = run.verdict
     if verdict is None:
-        clauses = [first_clause(note) for note in run.recording.notes[:1]] or ["the run has no verdict"]
+        clauses = [as_clause(note) for note in run.recording.notes[:1]] or ["the run has no verdict"]
     elif verdict.verdict is Verdict.UNKNOWN:
-        clauses = [_why_unknown(verdict), "" if has_tested_nothing(run) else data_clause(run)]
+        clauses = [as_clause(verdict.claim), "" if has_tested_nothing(run) else data_clause(run)]
     elif verdict.verdict is Verdict.FAIL:
         clauses = _clauses_of_failure(run)
     else:
@@ -100,7 +100,7 @@ def _brief_reason(run: StoredRun, verdict: VerdictDocument) -> str:
         value = measured_text(run, missed.metric, missed) or NOT_MEASURED
         return f"missed {threshold_text(missed, unit_of(run, missed.metric))} with {value}"
     if verdict.verdict is Verdict.UNKNOWN:
-        return _why_unknown(verdict)
+        return as_clause(verdict.claim)
     return _first_failed(run, is_about_data=True) or _clauses_of_failure(run)[0]
 
 
@@ -121,18 +121,13 @@ def has_tested_nothing(run: StoredRun) -> bool:
     return bool(rows) and not any(row.phase == "healed" and row.touched for row in rows)
 
 
-def first_clause(text: str) -> str:
-    """Return the first sentence of a text without its full stop. What follows it is detail or advice."""
-    return as_clause(text.partition(". ")[0])
-
-
 def _exception_clause(run: StoredRun) -> str:
     """Return the exception that has ended a node, or "". It is the whole answer: other findings may be its effects."""
-    return next((check.why.removesuffix(".") for check in failed_checks(run).values() if check.has_exception), "")
+    return next((as_clause(check.why) for check in failed_checks(run).values() if check.has_exception), "")
 
 
 def _exit_clause(run: StoredRun) -> str:
-    return next((first_clause(check.why) for check in failed_checks(run).values() if check.has_exits), "")
+    return next((as_clause(check.claim) for check in failed_checks(run).values() if check.has_exits), "")
 
 
 def _sentence(recording: Recording, clause: str) -> str:
@@ -167,7 +162,7 @@ def _first_failed(run: StoredRun, *, is_about_data: bool) -> str:
     """Return the finding of the gravest failed check of the data, or else of progress, or "" if none has failed."""
     for name, check in failed_checks(run).items():
         if is_about_consistency(check) == is_about_data:
-            return first_clause(check.why) or f"the check {name} failed"
+            return as_clause(check.claim) or f"the check {name} failed"
     return ""
 
 
@@ -260,7 +255,7 @@ def _has_idle_stale_leader(run: StoredRun) -> bool:
     return f"no {Fencing.anomaly.text}" in ruled_out_anomalies(run)
 
 
-# Thresholds, and the reason of an unknown verdict.
+# Thresholds.
 
 
 def _missed_limit(run: StoredRun) -> ThresholdResult | None:
@@ -281,10 +276,6 @@ def _clauses_of_missed_limit(run: StoredRun, missed: ThresholdResult) -> list[st
     if missed.metric == "downtime":
         return [join_nonempty(", and ", clause, requests_clause(run)), data_clause(run)]
     return [clause, join_nonempty("; ", data_clause(run), clients_clause(run))]
-
-
-def _why_unknown(verdict: VerdictDocument) -> str:
-    return first_clause((verdict.why_without_advice or verdict.why).removeprefix(f"{verdict.cause}: "))
 
 
 def _missed_threshold_clause(run: StoredRun, threshold: ThresholdResult) -> str:

@@ -7,7 +7,6 @@
 Each should fit one line, because a screen has only three. Only the whole report shows the notes labelled DETAIL.
 """
 
-import re
 from collections.abc import Iterable, Iterator
 
 from chaosctl.analysis.checks.evidence import count_text
@@ -41,14 +40,11 @@ from chaosctl.reports.screen.trouble import node_problems, troubles_of
 from chaosctl.reports.screen.why import why_notes
 from chaosctl.reports.wording.formatting import CLIENT_KINDS
 from chaosctl.reports.wording.numbers import value_text
-from chaosctl.support.text import printable
+from chaosctl.support.text import join_sentences, printable
 from chaosctl.support.units import NS_PER_S, to_ns
 
 LINE_CHARS = 68
 """The room for a note beside the longest label."""
-
-REASON = re.compile(r", (?:because|so that) .*")
-"""The end of a clause that says why chaosctl has adapted something."""
 
 
 def notes_of(run: StoredRun) -> list[NoteLine]:
@@ -56,6 +52,7 @@ def notes_of(run: StoredRun) -> list[NoteLine]:
     recording, verdict = run.recording, run.verdict
     if verdict is None:
         return _labelled("Trouble", node_problems(run))
+    adapted = _labelled("Adapted", _adaptations(recording))
     notes = [
         *why_notes(run),
         *_notes_on_verdict(run, verdict),
@@ -63,9 +60,10 @@ def notes_of(run: StoredRun) -> list[NoteLine]:
         *_labelled("Members", _member_changes(recording)),
         *_labelled("Waited", [_waiting_requests(run)]),
         *_untested_notes(run, verdict),
-        *_adapted_notes(recording),
+        *adapted[:1],
         *_labelled("Why", _further_causes(run, verdict)),
         *_notes_on_startup(run),
+        *adapted[1:],
         *_labelled(DETAIL, _details(run, verdict)),
     ]
     labels: dict[str, str] = {}
@@ -87,7 +85,7 @@ def _notes_on_verdict(run: StoredRun, verdict: VerdictDocument) -> list[NoteLine
             label = DETAIL if run.experiment.expect.violates else "Why"  # The gate names such checks.
             notes += _labelled(label, [f'The file expects the verdict "{verdict.expected}".'])
         return notes
-    _answer, _, advice = verdict.why.partition(". ")
+    advice = join_sentences(verdict.detail, verdict.advice)
     # If we have tried the advice, it is either in the command "Decide", or it has not helped.
     has_command = any(command.label == "Decide" for command in commands_of(run))
     is_settled = verdict.as_expected or has_command or run.deciding is not None
@@ -98,13 +96,6 @@ def _member_changes(recording: Recording) -> list[str]:
     """Return which changes of the members were committed. The strip shows only that an operator asked for them."""
     changes = committed_changes(recording)
     return [", ".join(f"{each.node} is {'added' if each.command == 'add' else 'removed'}" for each in changes)]
-
-
-def _adapted_notes(recording: Recording) -> list[NoteLine]:
-    """Return one note with all that chaosctl has adapted. It has room for the reason only if there is one change."""
-    clauses = list(_adaptations(recording))
-    changes = clauses if len(clauses) == 1 else [REASON.sub("", clause) for clause in clauses]
-    return _labelled("Adapted", ["; ".join(changes)]) + _labelled(DETAIL, clauses)
 
 
 def _adaptations(recording: Recording) -> Iterator[str]:

@@ -1,21 +1,20 @@
 """The steps of evidence that take the place of the table after a failed check.
 
-    1.952 s  n1 acknowledges write 95 on key 21                    evidence
+    1.952 s  n1 acknowledged write 95 on key 21                    evidence
     2.000 s  a partition isolates n1 (leader)                      a fault
     2.310 s  n2 becomes leader                                     a reaction
-    4.023 s  n1 discards writes of its own                         evidence
-    8.016 s  n1 serves a read without write 95 on key 21         evidence
+    4.023 s  n1 discarded writes of its own                        evidence
+    8.016 s  n1 served a read without write 95 on key 21           evidence
 
 Each step is a row of the recording, and comes from one of three sources:
 
-- The *evidence* of the gravest failed check shows the violation.
+- The *evidence* of the gravest failed check shows the violation. It is quoted as the check wrote it.
 - The *faults* are its proven causes, or its suspects if none is proven (`findings/blame.py`).
 - The *reactions* are what happened on the way from the one to the other, as the sequence diagram has traced it.
 
 The same order of priority fills the lines for every system, so no pattern needs a rule of its own.
 """
 
-import re
 from bisect import bisect_left
 from collections.abc import Iterator, Sequence
 from enum import IntEnum, auto
@@ -43,7 +42,6 @@ from chaosctl.reports.sequence.words import circumstances_of
 from chaosctl.reports.timeline.facts import facts_about_faults, roles_at
 from chaosctl.reports.wording.fault_text import fault_clause
 from chaosctl.reports.wording.formatting import time_text
-from chaosctl.reports.wording.tense import in_present_tense
 from chaosctl.support.errors import BadInput
 from chaosctl.support.text import as_clause, printable, text_width
 from chaosctl.support.units import END_OF_TIME
@@ -101,7 +99,7 @@ def steps_of(run: StoredRun) -> list[StepLine]:
     by_priority = [*ends, *faults[:2], *evidence, *reactions[:1], *faults, *reactions]
     chosen = list(dict.fromkeys(by_priority))[:MAX_STEPS]
     chosen.sort(key=lambda moment: (moment.time_ns, moment.place, evidence.index(moment) if moment in evidence else 0))
-    return [StepLine(_when(run, moment.time_ns), _fitted(printable(moment.text))) for moment in chosen]
+    return [StepLine(_when(run, moment.time_ns), printable(moment.text)) for moment in chosen]
 
 
 def _when(run: StoredRun, time_ns: int) -> str:
@@ -117,24 +115,16 @@ def _when(run: StoredRun, time_ns: int) -> str:
     return f"step {position + 1}" if position < len(inputs_ns) else AT_THE_END
 
 
-def _fitted(text: str) -> str:
-    """Drop the details at the end of a text until it fits. They follow a semicolon, or else a colon."""
-    for separator in ("; ", ": "):
-        while text_width(text) > MAX_WIDTH and separator in text:
-            text = text.rpartition(separator)[0]
-    return text
-
-
 # The evidence.
 
 
 def _evidence(recording: Recording, check: CheckResult, diagram: Diagram) -> list[_Moment]:
     """Return the evidence that has a time, in order."""
-    clients = {row.client for row in recording.operations}
+    clients = tuple({f"{row.client} " for row in recording.operations if row.client})
     moments: list[_Moment] = []
     for time_ns, piece in _timed_pieces(recording, check, diagram):
-        text = in_present_tense(re.sub(r" \(after restart \d+\)", "", piece.untimed_text or piece.text))
-        if text.partition(" ")[0] in clients:
+        text = piece.untimed_text or piece.text
+        if text.startswith(clients):
             text = f"client {text}"
         if any(text == earlier.text for earlier in moments):
             text += " again"
@@ -176,18 +166,13 @@ def _response_times_ns(diagram: Diagram) -> dict[int | None, int]:
 
 def _findings(check: CheckResult) -> list[_Moment]:
     """Return what the check has concluded, if no moment of the run shows it: a cycle, or that something is missing."""
-    if check.cycle and check.why.startswith(check.cycle.name):
+    if check.cycle and check.cycle.is_claimed:
         return [_Moment(END_OF_TIME, step.why) for step in check.cycle.steps[: MAX_STEPS // 2]]
     untimed = [piece.text for piece in check.evidence if piece.time_ns is None]
     is_seen_by_client = any(piece.operations for piece in check.evidence[-1:])
     if not check.evidence or (check.overdue and not is_seen_by_client):
-        untimed.append(as_clause(check.why.partition(". ")[0]).removeprefix("At the end, "))
-    return [_Moment(END_OF_TIME, in_present_tense(_continuing(text))) for text in untimed[:1] if text]
-
-
-def _continuing(sentence: str) -> str:
-    """Return "transaction 7 is open" for "Transaction 7 is open". A name such as "T1" keeps its capital."""
-    return re.sub(r"^[A-Z][a-z]* ", lambda word: word[0].lower(), sentence)
+        untimed.append(as_clause(check.claim))
+    return [_Moment(END_OF_TIME, text) for text in untimed[:1] if text]
 
 
 # The faults.

@@ -200,6 +200,6 @@ def _distortions(recording: Recording, verdict: VerdictDocument) -> Iterator[str
         yield "The machine was too busy, so times and rates may be distorted."
     # "unsteady" means that the system did not work even without faults, for which the reason names any overload.
     if verdict.cause not in (OVERLOADED, "unsteady") and not recording.is_interrupted:
-        yield describe_overloads(recording)
+        yield describe_overloads(recording).text
     if not (is_unknown and recording.info.timing.short_timeouts):
         yield recording.info.timing.timeout_warning

@@ -15,10 +15,9 @@ from chaosctl.analysis.facts.phases import ALL, FAULTS
 from chaosctl.analysis.metrics import ANOMALY_METRICS, INTERNAL_WORK, METRICS, measures_damage
 from chaosctl.experiment.model import SIDES
 from chaosctl.recording.files.search_documents import ColumnSummary, ComparedMetric, CompareDocument
-from chaosctl.reports.screen.answer import first_clause
 from chaosctl.reports.wording.formatting import PHASE_LABELS, slice_label
 from chaosctl.reports.wording.numbers import TIMED_OUT, at_least_text, bounds_text, value_text
-from chaosctl.support.text import printable
+from chaosctl.support.text import as_sentence, printable
 
 CLIENT_METRICS = ("downtime", "availability", "latency-p50", "latency-p95", "throughput")
 FELT_METRICS = (*ANOMALY_METRICS, *CLIENT_METRICS)
@@ -228,16 +227,13 @@ def _explains(contrast: Contrast, worst: ColumnSummary, document: CompareDocumen
 def _verdict_sentence(column: ColumnSummary, name: str, seeds: int) -> str:
     verdict = worst_verdict(column)
     for reason in column["died"].values():
-        return f"{name} crashed a worker process: {first_clause(reason)}."
+        return f"{name} crashed a worker process: {as_sentence(reason)}"
     if verdict == "pass":
         return f"{name} is expected to fail, but these faults exposed no bug in it."
     if missed := only_missed_limits(column):
         is_intact = not any(map(measures_damage, column["violated"]))
         return f"{name} {'passed its checks of the data, but ' if is_intact else ''}missed its limit on {missed}."
     example = column["why"][verdict]
-    why = example["why"]
-    for check in column["violated"]:  # The gate names them.
-        why = why.removeprefix(f"{check}: ")
     what = {"error": "could not run", "fail": "failed", "unknown": "was inconclusive"}[verdict]
     seed = f" with seed {example['seed']}" if seeds > 1 else ""
-    return f"{name} {what}{seed}: {first_clause(why)}."
+    return f"{name} {what}{seed}: {as_sentence(example['claim'])}"

@@ -365,8 +365,9 @@ def _column_notes(column: ColumnSummary, document: CompareDocument) -> Iterator[
     if column["client_kind"] == "sticky" and any(each["client_kind"] == "failover" for each in document["columns"]):
         yield NoteLine("Clients", "sticky, and so never retry on another node.")
     if column["missed_step"]:  # Together, the finding and the advice would be too long to get a place.
-        finding, _, advice = column["missed_step"].partition(", where ")
-        yield from (NoteLine("Untested", f"{finding}."), NoteLine("Advice", f"in those seeds, {advice}"))
+        yield NoteLine("Untested", column["missed_step"])
+    if advice := column.get("missed_step_advice"):
+        yield NoteLine("Advice", advice)
 
 
 def details_table(document: CompareDocument) -> list[list[str]]:

@@ -16,9 +16,8 @@ A history has no folder for `chaosctl report`, so this screen has all its eviden
 
 from chaosctl.analysis.importing.checking import CheckedHistory
 from chaosctl.recording.files.verdict_document import Counterexample, Verdict
-from chaosctl.reports.screen.answer import first_clause
 from chaosctl.reports.screen.blocks import GateLine, Headline, NoteLine, Screen, StepLine, ValueTable
-from chaosctl.support.text import printable, printable_json
+from chaosctl.support.text import as_sentence, join_sentences, printable, printable_json
 
 MAX_ARGUMENT_CHARS = 40
 
@@ -36,13 +35,13 @@ def history_screen(history: CheckedHistory) -> Screen:
         gate.append(GateLine(check.result, name, words[verdict] if check is main else printable(check.why)))
         if check.result is not Verdict.PASS:
             steps += [StepLine("", printable(each.text)) for each in check.evidence]
-    notes = [main.why.partition(". ")[2], *history.notes]
+    notes = [join_sentences(main.detail, main.advice), *history.notes]
     if steps and not history.has_times:
         notes.append("The rows have no times, so chaosctl counts one millisecond per row.")
     subject = [history.data_type, f"{len(history.recording.operations):,} rows of {history.format}"]
     return Screen(
         headline=Headline(verdict, verdict.upper(), printable(history.path), subject),
-        answer=printable(f"{first_clause(main.why)}."),
+        answer=printable(as_sentence(main.claim)),
         gate=gate,
         table=_valid_order(history, main.contradiction) if main.contradiction else None,
         steps=steps,

@@ -14,12 +14,11 @@ from dataclasses import replace
 from chaosctl.recording.files.search_documents import RunSize, ShrinkDocument
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.files.verdict_document import Verdict
-from chaosctl.reports.screen.answer import first_clause
 from chaosctl.reports.screen.blocks import GateLine, Headline, NextCommand, NoteLine, Screen, StepLine
 from chaosctl.reports.screen.of_run import screen_of
 from chaosctl.reports.searches.search_screen import counted, labelled, report_command
 from chaosctl.reports.wording.commands import rerun_command
-from chaosctl.support.text import printable, shell_argument
+from chaosctl.support.text import as_sentence, printable, shell_argument
 
 
 def shrink_screen(document: ShrinkDocument, run: StoredRun | None, *, show_all: bool = False) -> Screen:
@@ -33,7 +32,7 @@ def shrink_screen(document: ShrinkDocument, run: StoredRun | None, *, show_all: 
             screen, headline=headline._replace(subject=screen.headline.subject), notes=notes, commands=commands
         )
 
-    answer = f"{first_clause(document['why'])}."
+    answer = as_sentence(document["claim"])
     if (again := document["confirmed"]) and again["runs"]:  # Ctrl-C may come before the first one has ended.
         answer += f" It failed like this in {again['failed']} of {counted(again['runs'], 'more run')}."
     violated = [GateLine(Verdict.FAIL, printable(name), "violated") for name in document["violates"]]

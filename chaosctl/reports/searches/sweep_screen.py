@@ -31,7 +31,7 @@ from chaosctl.recording.files.measurements import REGION_PREFIX, MeasuredValue, 
 from chaosctl.recording.files.search_documents import SeedGroup, SweepDocument, SweptThreshold
 from chaosctl.recording.files.verdict_document import ThresholdResult, Verdict
 from chaosctl.reports.details.anomalies import found_anomalies, main_anomaly
-from chaosctl.reports.screen.answer import data_clause, first_clause, partial_reads_clause
+from chaosctl.reports.screen.answer import data_clause, partial_reads_clause
 from chaosctl.reports.screen.blocks import GateLine, NextCommand, NoteLine, Screen, StepLine, ValueTable
 from chaosctl.reports.screen.gate import NO_THRESHOLDS, injected_line, listed
 from chaosctl.reports.screen.table import METRICS_BY_PHASE
@@ -46,7 +46,7 @@ from chaosctl.reports.searches.search_screen import (
 from chaosctl.reports.wording.numbers import TIMED_OUT, TIMED_OUT_AT_LIMIT, bounds_text, in_one_notation
 from chaosctl.reports.wording.threshold_text import limits_on, missed_limit_text, threshold_text
 from chaosctl.support.errors import ExitCode
-from chaosctl.support.text import printable, shell_argument
+from chaosctl.support.text import as_clause, as_sentence, printable, shell_argument
 
 QUANTILES = ("min", "p5", "median", "p95", "max")
 
@@ -125,9 +125,8 @@ def _only_missed_threshold(document: SweepDocument) -> SweptThreshold | None:
 
 
 def _example(group: SeedGroup) -> str:
-    problem = first_clause(group["why"].partition("\n")[0]).removeprefix(f"{group['cause']}: ")
     run = f'With "{group["fault"]}"' if group["fault"] else f"Seed {group['seeds'][0]}"
-    return f"{run}: {problem}."
+    return f"{run}: {as_sentence(group['claim'])}"
 
 
 def _passed_answer(document: SweepDocument) -> str:
@@ -170,7 +169,7 @@ def gate_of_runs(document: SweepDocument) -> list[GateLine]:
         lines[MAX_FAILED_CHECKS:] = [GateLine(Verdict.FAIL, f"{len(others)} more failed", listed(others))]
     lines += [threshold_line(document, threshold) for threshold in document["thresholds"] if threshold["is_tried"]]
     if unknown := document["unknown"]:
-        why = printable(first_clause(unknown[0]["why"]).removeprefix(f"{unknown[0]['cause']}: ").partition(": ")[0])
+        why = printable(as_clause(unknown[0]["claim"]))
         if _count(unknown) > 1:
             why = f"such as: {why}"
         lines.append(GateLine(Verdict.UNKNOWN, f"{_runs_text(document, _count(unknown))} undecided", why))
@@ -273,11 +272,11 @@ def _number(document: SweepDocument, metric: str, unit: str, bounds: list[float]
 
 
 def error_steps(document: SweepDocument) -> list[StepLine]:
-    """Return the text of the commonest run error, as far as the answer does not have it. It may quote a log."""
+    """Return the log that the commonest run error quotes. The answer has its first line."""
     if not document["errors"]:
         return []
-    problem, *log = document["errors"][0]["why"].split("\n")
-    return [StepLine("", printable(line)) for line in [problem.partition(". ")[2], *log[-MAX_LOG_LINES:]] if line]
+    _claim, *log = document["errors"][0]["why"].split("\n")
+    return [StepLine("", printable(line)) for line in log[-MAX_LOG_LINES:] if line]
 
 
 def notes_on_runs(document: SweepDocument, *, show_all: bool) -> Iterator[NoteLine]:

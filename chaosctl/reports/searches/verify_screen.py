@@ -14,7 +14,6 @@ Each column of the table has *finished bounds*: limits within which the search h
 A pass says nothing about larger runs, so `report --all` also lists what the search did not vary or could not decide.
 """
 
-import re
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
@@ -48,8 +47,8 @@ def verify_screen(document: VerifyDocument, folder: Path, *, show_all: bool = Fa
     if swarm and run and not run.recording.info.setup.is_counterexample:
         return replace(explore_screen(swarm, folder, show_all=show_all), headline=headline)
 
-    sentences = re.split(r"(?<=\.) ", printable(document["why"], limit=1000), maxsplit=2)
-    answer, notes = " ".join(sentences[:2]), [NoteLine("Note", rest) for rest in sentences[2:]]
+    answer = printable(document["claim"], limit=1000)
+    notes = [NoteLine("Note", printable(document["detail"], limit=1000))] if document["detail"] else []
     if run:
         answer, notes = screen_of(run).answer, []
     if document["is_memory_full"]:

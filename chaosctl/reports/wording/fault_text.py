@@ -6,7 +6,6 @@
 Each kind of fault words its own `clause`. This module adds what all share, such as the times of a `FaultPeriod`.
 """
 
-import re
 from collections.abc import Sequence
 
 from chaosctl.analysis.facts.phases import FaultPeriod
@@ -16,27 +15,6 @@ from chaosctl.recording.event_types.runner import FileDamaged
 from chaosctl.reports.wording.formatting import time_text
 from chaosctl.support.text import plural, printable
 from chaosctl.support.units import END_OF_TIME
-
-PAST_TENSE = {
-    "is": "was",
-    "are": "were",
-    "blocks": "blocked",
-    "crash": "crashed",
-    "crashes": "crashed",
-    "fail": "failed",
-    "fails": "failed",
-    "isolates": "isolated",
-    "leaves": "left",
-    "lose": "lost",
-    "loses": "lost",
-    "reaches": "reached",
-    "restarts": "restarted",
-    "runs": "ran",
-    "sends": "sent",
-    "separates": "separated",
-    "splits": "split",
-}
-"""The verbs in the clauses of faults."""
 
 
 def describe_fault(row: FaultRow, all_nodes: Sequence[str]) -> str:
@@ -102,8 +80,6 @@ def _time_phrase(fault: FaultPeriod) -> str:
 
 
 def past_fault_clause(row: FaultRow, all_nodes: Sequence[str], roles: Roles) -> str:
-    """Return `fault_clause` in the past tense. A user's fault with a verb of its own is only named."""
-    present = fault_clause(row, all_nodes, roles)
-    # A quotation matches as a whole, so that a user's command keeps its words.
-    past = re.sub(r'"[^"]*"|[^ ,]+', lambda word: PAST_TENSE.get(word[0], word[0]), present)
-    return past if past != present else printable(f'the fault "{row.name}" was injected')
+    """Return `fault_clause` in the past tense. A user's fault is only named."""
+    clause = row.fault.clause(row, Names(all_nodes, roles, is_past=True))
+    return printable(clause or f'the fault "{row.name}" was injected')

@@ -115,7 +115,7 @@ def as_document(state: Sweep, failure_folders: Mapping[str, Path]) -> SweepDocum
 
 
 def _notes(state: Sweep) -> list[str]:
-    misses = describe_misses([result.missed_step for result in state.results])
+    misses = describe_misses([result.missed_step for result in state.results]).text
     if not misses or state.options.is_exploration:  # The user cannot aim the faults that `explore` draws.
         return state.notes
     return [*state.notes, misses]

@@ -53,7 +53,7 @@ def test_a_run_is_disturbed_only_beyond_what_its_timeouts_allow(event, is_distur
     ],
 )
 def test_a_disturbance_names_its_most_direct_symptom(events, symptom):
-    assert symptom in describe_disturbance(RecordingBuilder(events).recording(), with_short_delays=True)
+    assert symptom in describe_disturbance(RecordingBuilder(events).recording(), with_short_delays=True).text
 
 
 @pytest.mark.parametrize(

@@ -3,6 +3,7 @@
 import pytest
 
 from chaosctl.analysis.findings import overload
+from chaosctl.support.text import join_sentences
 from tests.analysis.checks.recording_builder import MS, RecordingBuilder
 from tests.analysis.verdict.judging import assert_says
 from tests.analysis.verdict.runner_events import GROWING_QUEUE, NS, cpu_used, step_ended
@@ -14,12 +15,12 @@ BURST = cpu_used(100, 200, dropped=3)
 
 def overloaded(run):
     why = overload.why_overloaded(run.recording())
-    return [f"{why.reason} {why.advice.text}"] if why else []
+    return [join_sentences(why.reason, why.detail, why.advice.text)] if why else []
 
 
 def failed_when_calm(run):
     why = overload.why_fails_without_faults(run.recording())
-    return [f"{why.reason} {why.advice.text}"] if why else []
+    return [join_sentences(why.reason, why.detail, why.advice.text)] if why else []
 
 
 def service(events=""):

@@ -118,7 +118,7 @@ def test_there_is_no_advice_without_a_complete_run_a_written_fault_and_a_step_th
 def test_misses_are_counted_for_the_fault_that_missed_first():
     crash = MissedStep("in-doubt-time", "the crash", AT_N2)
     pause = MissedStep("in-doubt-time", "the pause", AT_N3)
-    text = describe_misses([None, crash, pause, crash])
+    text = describe_misses([None, crash, pause, crash]).claim
     assert text.startswith("the crash ")
     assert "in 2 of 4 seeds" in text
-    assert describe_misses([None]) == ""
+    assert describe_misses([None]).text == ""

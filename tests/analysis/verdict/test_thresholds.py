@@ -132,7 +132,7 @@ def test_a_busy_machine_explains_close_results_but_no_forbidden_anomaly(metric, 
     threshold = judged(measured, metric=metric, run=RecordingBuilder(machine_busy((1000, 250))), **keys)
     assert (threshold.result, threshold.is_suspected) == (result, is_suspected)
     assert (threshold.why == threshold.disturbance) == (result == "unknown")
-    assert threshold.why_without_advice == ""
+    assert bool(threshold.advice) == (result == "unknown")
 
 
 def test_even_a_delay_within_the_timeouts_can_explain_a_close_miss():

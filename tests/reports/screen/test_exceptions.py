@@ -37,5 +37,5 @@ def test_the_exception_is_the_answer_and_the_last_step(tmp_path, monkeypatch):
 
     assert result.exit_code == 1
     assert screen.index("IndexError") < screen.index("progress") < screen.index("leader-completeness")
-    assert "crashes with an exception" in screen
+    assert "crashed with an exception" in screen
     assert "entry 3" not in screen

@@ -32,14 +32,14 @@ def recorded_times(run):
 
 @pytest.mark.conformance
 @pytest.mark.parametrize("name", list(expected_failures()))
-def test_each_step_happened_at_its_time_and_node_and_fits_a_line(shipped):
+def test_each_step_happened_at_its_time_and_node_and_fits_two_lines(shipped):
     steps = steps_of(shipped)
     recorded = recorded_times(shipped)
     timed = [step for step in steps if step.when != AT_THE_END]
 
     assert 2 <= len(steps) <= MAX_STEPS if failed_checks(shipped) else not steps
     assert steps[: len(timed)] == sorted(timed, key=lambda step: float(step.when.split()[0]))
-    assert all(len(step.text) <= MAX_WIDTH and "..." not in step.text for step in steps), steps
+    assert all(len(step.text) <= 2 * MAX_WIDTH and "..." not in step.text for step in steps), steps
     for when, text in timed:
         actor = text.split()[0]
         assert when in recorded, text

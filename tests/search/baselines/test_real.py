@@ -12,6 +12,7 @@ from random import Random
 import pytest
 from typer.testing import CliRunner
 
+from chaosctl.analysis.findings.result import Reason
 from chaosctl.cli.app import app
 from chaosctl.recording.files.search_documents import BaselineComparison
 from chaosctl.recording.files.verdict_document import CheckResult, Verdict, VerdictDocument
@@ -261,7 +262,9 @@ def test_a_failure_is_not_saved(chaosctl, versions):
 @pytest.mark.thorough
 def test_a_job_replaces_up_to_three_runs_that_the_machine_left_unknown(chaosctl, monkeypatch):
     with monkeypatch.context() as busy:
-        busy.setattr("chaosctl.analysis.verdict.explanation.describe_disturbance", lambda _: "The machine was busy.")
+        busy.setattr(
+            "chaosctl.analysis.verdict.explanation.describe_disturbance", lambda _: Reason("The machine was busy.")
+        )
         chaosctl("--save-baseline", [UNKNOWN] + [SAME] * RUN_COUNT, exit_code=0)
         assert "3 of at most 3" in chaosctl("--baseline", [UNKNOWN] * 3 + [SAME], exit_code=0)
         assert "PASS" in CliRunner().invoke(app, "report").stdout

@@ -52,7 +52,9 @@ def judge_ids(recording: Recording) -> CheckResult:
     why = f"No two of {record_count} records had the same ID at once."
     if unjudged := unjudged_records(recording):
         counts["unjudged_records"] = len(unjudged)
-        why += f" {len(unjudged)} are not judged, because a late update may have reached the next record with its ID."
+        return passed(why, **counts).with_detail(
+            f"{len(unjudged)} are not judged, because a late update may have reached the next record with its ID."
+        )
     return passed(why, **counts)
 
 

@@ -29,8 +29,8 @@ from chaosctl.analysis.checks.isolation.inference import MAX_EDGES_PER_KEY, Infe
 from chaosctl.analysis.checks.isolation.levels import Level, Order
 from chaosctl.analysis.checks.isolation.saturation import (
     MAX_SATURATED_TXNS,
+    Derivation,
     KeyAccesses,
-    Reason,
     Version,
     Writers,
     saturate,
@@ -152,7 +152,7 @@ class RwRegister(Inference):
         self._initial_value_of = initial_value_of
         self._registers: dict[Key, _Register] = defaultdict(_Register)
         self._updaters: Updaters = defaultdict(list)
-        self._reasons_of_derived_edges: dict[Edge, Reason] = {}
+        self._reasons_of_derived_edges: dict[Edge, Derivation] = {}
 
         for txn in txns:
             self._index_txn(txn)

@@ -59,7 +59,7 @@ class Rule(Enum):
     """rw: a reader of the earlier version missed the later one."""
 
 
-class Reason(NamedTuple):
+class Derivation(NamedTuple):
     """Why an edge was derived, for the report."""
 
     rule: Rule
@@ -83,21 +83,21 @@ class Reason(NamedTuple):
                 return f"{a} wrote {earlier} to key {key} before {reading} read {later}, which {b} wrote"
 
 
-def saturate(graph: Graph, keys: list[KeyAccesses], order: Order, *, is_serial: bool) -> dict[Edge, Reason]:
+def saturate(graph: Graph, keys: list[KeyAccesses], order: Order, *, is_serial: bool) -> dict[Edge, Derivation]:
     """Add the implied edges to the graph, and return the reason for each.
 
     It stops early once the graph has a cycle, because that already proves a violation.
     `is_serial` selects the rules of serializability instead of snapshot isolation.
     """
     kinds = (*kinds_up_to(order, WW_BY_ORDER), EdgeKind.WR, *kinds_up_to(order, RW_BY_ORDER))
-    derived: dict[Edge, Reason] = {}
+    derived: dict[Edge, Derivation] = {}
     while True:
         view = View(graph, range(len(graph.txns)), kinds, order, nonadjacent_rw=not is_serial)
         closure = _transitive_closure(view)
         if closure is None:
             return derived
 
-        new_edges: dict[Edge, Reason] = {}
+        new_edges: dict[Edge, Derivation] = {}
         for accesses in keys:
             implied = _implied_edges(closure, accesses, order)
             new_edges |= {edge: reason for edge, reason in implied if edge not in derived}
@@ -151,7 +151,7 @@ def _even_bits(bits: int) -> int:
     return int(lowest_first[::2][::-1], 2)
 
 
-def _implied_edges(closure: _Closure, accesses: KeyAccesses, order: Order) -> Iterator[tuple[Edge, Reason]]:
+def _implied_edges(closure: _Closure, accesses: KeyAccesses, order: Order) -> Iterator[tuple[Edge, Derivation]]:
     """Yield the edges that the reads of one key imply and the closure still lacks."""
     key, writers, readers = accesses
     ww, rw = WW_BY_ORDER[order], RW_BY_ORDER[order]
@@ -167,14 +167,14 @@ def _implied_edges(closure: _Closure, accesses: KeyAccesses, order: Order) -> It
             # A reader saw the other write too, so that write precedes this version.
             if visible_to[other] & reader_bits and not visible_to[other] >> writer & 1:
                 reader = next(number for number in version_readers if visible_to[other] >> number & 1)
-                yield Edge(other, writer, ww), Reason(Rule.SEEN_BY_READER, key, other_version, version, reader)
+                yield Edge(other, writer, ww), Derivation(Rule.SEEN_BY_READER, key, other_version, version, reader)
 
             if not commits_before[writer] >> other & 1:
                 continue
             # The other writer commits later. Two writers of one key cannot overlap, so it saw and overwrote this
             # version. The readers of this version therefore missed its write.
             if not visible_to[writer] >> other & 1:
-                yield Edge(writer, other, ww), Reason(Rule.COMMIT_ORDER, key, version, other_version)
+                yield Edge(writer, other, ww), Derivation(Rule.COMMIT_ORDER, key, version, other_version)
             for reader in version_readers:
                 if reader != other and not commits_before[reader] >> other & 1:
-                    yield Edge(reader, other, rw), Reason(Rule.MISSED_BY_READER, key, version, other_version)
+                    yield Edge(reader, other, rw), Derivation(Rule.MISSED_BY_READER, key, version, other_version)

@@ -61,14 +61,15 @@ def explain_violation(
     diagnosis = _Diagnosis(operations, model, result)
     blamed = diagnosis.blamed
     why = _why_invalid(key, calls[blamed.number], blamed, diagnosis.overwrite)
-    if diagnosis.overwrite is None and blamed.number != diagnosis.last_answered.number:
-        why += f" It contradicts a later one: {call_text(calls[diagnosis.last_answered.number], key)}."
     remarks = {blamed.number: ", a stale value"} if diagnosis.overwrite else {}
     evidence = [
         _call_evidence(key, calls[number], diagnosis.end_row, remarks.get(number, ""))
         for number in diagnosis.numbers_to_show()
     ]
     violation = violated(why, *evidence, involved=len(diagnosis.involved))
+    if diagnosis.overwrite is None and blamed.number != diagnosis.last_answered.number:
+        later = call_text(calls[diagnosis.last_answered.number], key)
+        violation = violation.with_detail(f"It contradicts a later one: {later}.")
     counterexample = diagnosis.counterexample(key, calls)
     if counterexample.instead and blamed.observed is not NO_VALUE:
         violation = violation.with_comparison(

@@ -71,27 +71,24 @@ def find_outage(recording: Recording) -> CheckResult | None:
         or _tight_timeout_advice(recording)
         or _overload_advice(recording)
     )
+    restart = _effect_of_restart(recording, outage)
+    undecided = untested(why, *evidence).with_detail(restart)
     if advice:
-        return untested(why, *evidence).with_advice(advice)
+        return undecided.with_advice(advice)
 
     # We advise a longer wait only if that may help. A pattern declares how long it needs to recover, so a pattern that
     # had this time is stuck. For any other system we do not know the time, and a longer wait may always help.
     recovery_ns = to_ns(recording.info.timing.recovery)
     may_need_longer = recording.info.subject_kind != "pattern" or outage.timeout_ns < recovery_ns
     if not worst.is_required:
-        result = untested(why, *evidence)
-        return result.with_advice(longer_recovery_advice(outage.timeout_ns)) if may_need_longer else result
+        return undecided.with_advice(longer_recovery_advice(outage.timeout_ns)) if may_need_longer else undecided
     if _always_timed_out(recording, worst):
-        return _suspected_for_timeouts(untested(why, *evidence), recording)
+        return _suspected_for_timeouts(undecided, recording)
     if _may_have_lost_each_attempt(recording, outage, worst):
         reason = "The network may have dropped every attempt."
-        return as_suspected(untested(why, *evidence), reason, longer_recovery_advice(outage.timeout_ns))
+        return as_suspected(undecided, reason, longer_recovery_advice(outage.timeout_ns))
 
-    # A slow recovery shows as errors or silence ("fails"), or as an election that goes on ("unsettled"). A node that
-    # keeps refusing or exiting gets no advice to wait.
-    if may_need_longer and worst.symptom in ("fails", "unsettled"):
-        why += f" {longer_recovery_advice(outage.timeout_ns).text}"
-    return overdue(
+    finding = overdue(
         why,
         *evidence,
         since_ns=outage.since_ns,
@@ -100,7 +97,11 @@ def find_outage(recording: Recording) -> CheckResult | None:
         waits_for=recording.info.service.server_nodes,
         # `recovery_timeout` is generous, so half of it is enough, even if a busy machine took the rest.
         needs_ns=outage.timeout_ns // 2,
-    )
+    ).with_detail(restart)
+    # A slow recovery shows as errors or silence ("fails"), or as an election that goes on ("unsettled"). A node that
+    # keeps refusing or exiting gets no advice to wait.
+    may_recover = may_need_longer and worst.symptom in ("fails", "unsettled")
+    return finding.with_advice(longer_recovery_advice(outage.timeout_ns).text) if may_recover else finding
 
 
 # Signs that even a healthy system could not have served the clients.
@@ -209,7 +210,7 @@ def _object_name(recording: Recording, key: str) -> str:
 
 
 def _outage_text(recording: Recording, outage: NotRecovered, worst: UnavailableOperation) -> str:
-    """Say what was not served, for how long chaosctl waited, and whether a restart helped."""
+    """Say what was not served, and for how long chaosctl waited."""
     text = _symptom_text(recording, outage, worst)
 
     # A stepwise run applies one fault at a time and waits for the recovery after each, so we can name the cause.
@@ -218,8 +219,11 @@ def _outage_text(recording: Recording, outage: NotRecovered, worst: UnavailableO
         text += f" after {earlier_faults[-1].name}"
 
     waited_s = (outage.until_ns - outage.since_ns) / NS_PER_S
-    text += f", although chaosctl waited {waited_s:.1f} s with no fault active."
+    return f"{text}, although chaosctl waited {waited_s:.1f} s with no fault active."
+
+
+def _effect_of_restart(recording: Recording, outage: NotRecovered) -> str:
     if outage.was_stuck:
-        return f"{text} It was stuck until restarted."
+        return "It was stuck until restarted."
     was_restarted = any(event.time >= outage.until_ns for event in events_of(recording, ProgramsRestarted))
-    return f"{text} A restart did not help." if was_restarted else text
+    return "A restart did not help." if was_restarted else ""

@@ -67,12 +67,12 @@ class FsyncBeforeAck(Check):
 
     def judge(self, recording: Recording) -> CheckResult:
         if early := events_of(recording, AnsweredEarly):
-            why = (
-                f'{early[0].node} responded with "{early[0].answer}" before its changes were durable. '
+            why = f'{early[0].node} responded with "{early[0].answer}" before its changes were durable.'
+            advice = (
                 "Fsync first, or set `is_replicated = True` on the role if a quorum already has the change on disk."
             )
             evidence = (event_evidence(event, "responded before fsync") for event in early[:MAX_EXAMPLES])
-            return violated(why, *evidence, answers=len(early))
+            return violated(why, *evidence, answers=len(early)).with_advice(advice)
         return passed("No node reported responding before fsync.")
 
 

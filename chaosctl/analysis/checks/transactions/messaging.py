@@ -130,7 +130,7 @@ class NoLostMessages(Check):
             received = sum(message.processed_ns is not None for message in messages)
             why = f"The consumers received {received} of the {all_messages_text}."
             if received < len(messages):
-                why += " The rest were withdrawn."
+                return passed(why, **counts).with_detail("The rest were withdrawn.")
             return passed(why, **counts)
         if lost:
             finding = overdue(

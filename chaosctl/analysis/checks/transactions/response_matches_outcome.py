@@ -229,7 +229,7 @@ def _judge_balances(recording: Recording) -> CheckResult:
     last_audit_ns = max((audit.call.invoked.time for audit in audits), default=0)
     has_earlier_answer = any(call.outcome != "info" and call.last.time < last_audit_ns for call in calls)
     if not opening or not has_earlier_answer:
-        why = "Nothing to check. This needs completed transfers, and balances before and after them."
+        why = "Nothing to check: this needs completed transfers, and balances before and after them."
         return too_few_operations(recording, why)
 
     transfers = _possible_transfers(calls)
@@ -283,7 +283,7 @@ def _find_impossible_balance(
     for account, balance in audit.balances.items():
         if account in opening and not lowest[account] <= balance <= highest[account]:
             bound = f"at least {lowest[account]}" if balance < lowest[account] else f"at most {highest[account]}"
-            why = f"At the end, {account} holds {balance}. After the acknowledged transfers, it must hold {bound}."
+            why = f"At the end, {account} holds {balance}, but after the acknowledged transfers it must hold {bound}."
             related = [
                 operation_evidence(call.last, f"acknowledged: {value_text(call.invoked.value)}")
                 for call, source, target, _ in transfers

@@ -61,7 +61,7 @@ class NoSpuriousAborts(Check):
         if refusals and (damage or nodes_with_disk_loss(recording)):
             # A node that lost a deposit is right to refuse a withdrawal. Other checks judge the loss itself, so this
             # one passes instead of leaving the result unknown.
-            return passed("Disks lost data, which can justify any rejection. None was compared with the balances.")
+            return passed("Disks lost data, which can justify any rejection, so none was compared with the balances.")
 
         aborts = [event for event in events_of(recording, Decided) if event.decision == "abort"]
         aborts.sort(key=attrgetter("time"))

@@ -55,7 +55,8 @@ class ValidTransitions(Check):
                 if node not in nodes_with_disk_loss(recording):
                     evidence = (event_evidence(report, f"reported {subject} as {report.text}") for report in transition)
                     return about_transfer(recording, violated(why, *evidence), subject)
-                inconclusive = untested(f"{why} But its disk may have lost the first.").with_advice(KEEP_DISK_ADVICE)
+                doubtful = untested(why).with_detail("But its disk may have lost the first.")
+                inconclusive = doubtful.with_advice(KEEP_DISK_ADVICE)
         return inconclusive or passed("No reported state regressed.", histories=len(histories))
 
 

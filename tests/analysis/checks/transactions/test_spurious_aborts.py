@@ -94,4 +94,4 @@ def test_lost_data_justifies_any_refusal():
     recording.events.insert(0, EventRow(time=1, node="n2", role=RUNNER, event="started", fields={"wiped": True}))
     result = judge_check("no-spurious-aborts", recording)
     assert result.result == "pass"
-    assert "None was compared" in result.why
+    assert "none was compared" in result.why
