@@ -154,7 +154,7 @@ def summary_json(run: StoredRun) -> dict[str, Any]:
         missed_thresholds=_missed_thresholds(run)[:MAX_LINES],
         baseline=run.baseline.verdict if run.baseline else None,
         metrics={"downtime": None, **{name: each.value for name, each in measured.items()}},
-        bounds={name: each.ends for name, each in measured.items() if each.is_lower_bound or each.bounds},
+        bounds=_bounds_of(measured),
         disturbed=disturbed,
     )
     return dict(msgspec.to_builtins(document))
@@ -163,6 +163,10 @@ def summary_json(run: StoredRun) -> dict[str, Any]:
 def _values_of_whole_run(run: StoredRun) -> dict[str, MeasuredValue]:
     metrics = run.metrics or RunMetrics()
     return {name: each for name in metrics if (each := metrics.find(name)) and each.value is not None}
+
+
+def _bounds_of(measured: dict[str, MeasuredValue]) -> dict[str, tuple[float, float | None]]:
+    return {name: each.ends for name, each in measured.items() if each.is_lower_bound or each.bounds}
 
 
 def _missed_thresholds(run: StoredRun) -> list[MissedThreshold]:
