@@ -9,6 +9,8 @@ Each piece of `Evidence` is one line of a report, with references to the rows of
 from collections.abc import Hashable
 from typing import Any, TypedDict, Unpack
 
+from msgspec.structs import replace
+
 from chaosctl.analysis.checks.linearizability.models import OPERATIONS_WITH_RESULT
 from chaosctl.analysis.facts.registers import is_key_value_pair
 from chaosctl.analysis.facts.tombstones import TOMBSTONE
@@ -58,7 +60,8 @@ def event_evidence(event: RecordedEvent, text: str, *, comma: bool = False) -> E
     """Cite an event. The text "voted for n1" becomes "n2 voted for n1 at 0.202 s"."""
     restarts = incarnation_of(event)
     node = f"{event.node} (after restart {restarts})" if restarts else event.node
-    return timed_evidence(f"{node} {text}", event.time, comma=comma, events=(event.id,) if event.id else ())
+    cited = timed_evidence(f"{node} {text}", event.time, comma=comma, events=(event.id,) if event.id else ())
+    return replace(cited, untimed_text=f"{event.node} {text}", restarts=restarts) if cited.untimed_text else cited
 
 
 def operation_evidence(operation: Operation, text: str, *, comma: bool = False) -> Evidence:

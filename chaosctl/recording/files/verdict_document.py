@@ -110,6 +110,8 @@ class Evidence(msgspec.Struct, frozen=True):
     """A node whose stderr may explain the finding."""
     untimed_text: str = ""
     """The sentence without its time, for tables that have a column of times. If this is empty, they show `text`."""
+    restarts: int = 0
+    """How often the node of an event had restarted. `text` says so, and `untimed_text` does not."""
 
 
 class LinearizationStep(msgspec.Struct, kw_only=True):

@@ -72,7 +72,8 @@ def fact_texts(facts: list[Evidence]) -> Iterator[str]:
             facts = facts[: MAX_FACTS - LAST_FACTS] + facts[-LAST_FACTS:]
     for fact in facts[:MAX_FACTS]:
         time = "" if fact.time_ns is None else time_text(fact.time_ns)
-        yield join_nonempty("  ", time, printable(fact.untimed_text or fact.text))
+        restart = f" (after restart {fact.restarts})" if fact.restarts else ""
+        yield join_nonempty("  ", time, printable(fact.untimed_text or fact.text) + restart)
 
 
 def _explain(run: StoredRun, name: str, check: CheckResult) -> Explanation:

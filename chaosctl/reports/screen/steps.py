@@ -1,8 +1,8 @@
 """The steps of evidence that take the place of the table after a failed check.
 
     1.952 s  n1 acknowledged write 95 on key 21                    evidence
-    2.000 s  a partition isolates n1 (leader)                      a fault
-    2.310 s  n2 becomes leader                                     a reaction
+    2.000 s  a partition isolated n1 (leader)                      a fault
+    2.310 s  n2 became leader                                      a reaction
     4.023 s  n1 discarded writes of its own                        evidence
     8.016 s  n1 served a read without write 95 on key 21           evidence
 
@@ -27,6 +27,7 @@ from chaosctl.analysis.facts.phases import FaultPeriod
 from chaosctl.analysis.facts.request_flow import CLIENT
 from chaosctl.analysis.findings.blame import blame_of
 from chaosctl.faults.node_faults import Crash
+from chaosctl.faults.row import ForeignFault
 from chaosctl.recording.event_types.runner import Died
 from chaosctl.recording.events import events_of
 from chaosctl.recording.files.stored_run import StoredRun, read_steps
@@ -40,7 +41,7 @@ from chaosctl.reports.sequence.of_run import diagram_of
 from chaosctl.reports.sequence.steps import Arrow, Note, StepRank
 from chaosctl.reports.sequence.words import circumstances_of
 from chaosctl.reports.timeline.facts import facts_about_faults, roles_at
-from chaosctl.reports.wording.fault_text import fault_clause
+from chaosctl.reports.wording.fault_text import fault_clause, past_fault_clause
 from chaosctl.reports.wording.formatting import time_text
 from chaosctl.support.errors import BadInput
 from chaosctl.support.text import as_clause, printable, text_width
@@ -200,13 +201,15 @@ def _starts_of(recording: Recording, faults: Sequence[FaultPeriod]) -> list[_Mom
 
 
 def _fault_text(recording: Recording, fault: FaultPeriod) -> str:
-    """Return a clause such as `n2 (voter) crashes after sending "vote"`, with the roles for which there is room."""
+    """Return a clause such as `n2 (voter) crashed after sending "vote"`, with the roles for which there is room."""
     row = fault.row
     roles = roles_at(recording, row, row.time)
     leaders = {node: role for node, role in roles.items() if role == "leader"}
     has_one_role = len(row.targets) == 1 and " and " not in roles.get(row.targets[0], "")
+    # A user's fault has words only in the present tense, and they say more than its name.
+    describe = fault_clause if isinstance(row.fault, ForeignFault) else past_fault_clause
     for shown_roles in (roles if has_one_role and not row.partitioned_links else leaders, leaders, {}):
-        text = fault_clause(row, recording.info.nodes, shown_roles)
+        text = describe(row, recording.info.nodes, shown_roles)
         if row.fault.lifeline_notes and not row.fault.file_point:
             loss = row.fault.loss_phrase() if isinstance(row.fault, Crash) else ""
             text = text.removesuffix(loss) + circumstances_of(row, recording.events)
@@ -247,7 +250,7 @@ def _failovers(
     changes = [term for previous, term in pairwise(terms) if term.node != previous.node and term.start_ns <= until_ns]
     for fault in faults:
         if term := next((term for term in changes if term.start_ns >= fault.start_ns), None):
-            yield _Reaction.FAILOVER, _Moment(term.start_ns, f"{term.node} becomes leader", -1)
+            yield _Reaction.FAILOVER, _Moment(term.start_ns, f"{term.node} became leader", -1)
 
 
 def _ends_of(recording: Recording, faults: Sequence[FaultPeriod], until_ns: int) -> Iterator[tuple[_Reaction, _Moment]]:
@@ -255,7 +258,7 @@ def _ends_of(recording: Recording, faults: Sequence[FaultPeriod], until_ns: int)
     occurrences = {fault.row.occurrence for fault in faults if not fault.is_cut_short}
     for fact in facts_about_faults(recording):
         if fact.kind == "recovery" and fact.occurrence in occurrences and fact.time_ns <= until_ns:
-            yield _Reaction.END_OF_FAULT, _Moment(fact.time_ns, fact.text, -2)
+            yield _Reaction.END_OF_FAULT, _Moment(fact.time_ns, fact.past_text, -2)
 
 
 def _of_event(recording: Recording, note: Note, since_ns: int) -> Iterator[tuple[_Reaction, _Moment]]:
@@ -264,7 +267,8 @@ def _of_event(recording: Recording, note: Note, since_ns: int) -> Iterator[tuple
         return
     if any((death.node, death.time) == (note.lifelines[0], note.time_ns) for death in events_of(recording, Died)):
         return  # What a node reports in the step that ends it may be wrong, and must not seem the cause.
-    moment = _Moment(note.time_ns, f"{note.lifelines[0]} {note.text}", -1)
+    text = "became leader" if note.topic == recording.info.leader_event else note.text
+    moment = _Moment(note.time_ns, f"{note.lifelines[0]} {text}", -1)
     if note.topic == "answered_early":
         yield _Reaction.EARLY_RESPONSE, moment
     elif note.topic in recording.info.vocabulary.event_captions:
@@ -274,11 +278,11 @@ def _of_event(recording: Recording, note: Note, since_ns: int) -> Iterator[tuple
 def _of_message(arrow: Arrow, first_ns: int, until_ns: int) -> Iterator[tuple[_Reaction, _Moment]]:
     """Yield a message that came late or twice, the one that set off the violation, or a request of a client."""
     sender, receiver = arrow.senders[0].strip(), arrow.receivers[0].strip()
-    arrival = f'{receiver} receives "{arrow.label}" from {sender}'
+    arrival = f'{receiver} received "{arrow.label}" from {sender}'
     if arrow.remark in UNUSUAL_ARRIVALS and arrow.time_ns <= until_ns:
         yield _Reaction.UNUSUAL_ARRIVAL, _Moment(arrow.time_ns, f"{arrival} {UNUSUAL_ARRIVALS[arrow.remark]}", -1)
     elif sender == CLIENT and arrow.rank is not StepRank.ESSENTIAL and arrow.time_ns <= first_ns:
         # The evidence tells the essential requests, and one that came after it cannot have caused it.
-        yield _Reaction.REQUEST, _Moment(arrow.time_ns, f"a client asks {receiver}: {arrow.label}", -1)
+        yield _Reaction.REQUEST, _Moment(arrow.time_ns, f"a client asked {receiver}: {arrow.label}", -1)
     elif arrow.arrived_ns == until_ns and sender != CLIENT and not arrow.is_answer and not arrow.lost:
         yield _Reaction.LAST_MESSAGE, _Moment(arrow.arrived_ns, arrival, -1)

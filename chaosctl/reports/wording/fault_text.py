@@ -80,6 +80,6 @@ def _time_phrase(fault: FaultPeriod) -> str:
 
 
 def past_fault_clause(row: FaultRow, all_nodes: Sequence[str], roles: Roles) -> str:
-    """Return `fault_clause` in the past tense. A user's fault is only named."""
+    """Return `fault_clause` in the past tense. A user's fault has no such words, and is only named."""
     clause = row.fault.clause(row, Names(all_nodes, roles, is_past=True))
     return printable(clause or f'the fault "{row.name}" was injected')

@@ -10,7 +10,9 @@ from chaosctl.analysis.findings.blame import blame_of
 from chaosctl.cli.app import app
 from chaosctl.recording.files.stored_run import read_run, read_steps
 from chaosctl.reports.details.anomalies import failed_checks
-from chaosctl.reports.screen.steps import AT_THE_END, MAX_STEPS, MAX_WIDTH, steps_of
+from chaosctl.reports.screen.layout import screen_text
+from chaosctl.reports.screen.of_run import screen_of
+from chaosctl.reports.screen.steps import AT_THE_END, MAX_STEPS, steps_of
 from chaosctl.reports.screen.why import why_notes
 from chaosctl.reports.wording.formatting import time_text
 from tests.conftest import expected_failures
@@ -32,14 +34,15 @@ def recorded_times(run):
 
 @pytest.mark.conformance
 @pytest.mark.parametrize("name", list(expected_failures()))
-def test_each_step_happened_at_its_time_and_node_and_fits_two_lines(shipped):
+def test_each_step_happened_at_its_time_and_node_and_is_shown_whole(shipped):
     steps = steps_of(shipped)
     recorded = recorded_times(shipped)
     timed = [step for step in steps if step.when != AT_THE_END]
 
     assert 2 <= len(steps) <= MAX_STEPS if failed_checks(shipped) else not steps
     assert steps[: len(timed)] == sorted(timed, key=lambda step: float(step.when.split()[0]))
-    assert all(len(step.text) <= 2 * MAX_WIDTH and "..." not in step.text for step in steps), steps
+    screen = "".join(screen_text(screen_of(shipped)).split())
+    assert all("".join(step.text.split()) in screen and "..." not in step.text for step in steps), steps
     for when, text in timed:
         actor = text.split()[0]
         assert when in recorded, text
