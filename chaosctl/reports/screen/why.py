@@ -3,9 +3,8 @@
     Why     Asynchronous replication acknowledges a write before the backup has it.
     Accept  thresholds = ["lost-writes <= 36"]
 
-Each explanation needs an event of this run, such as a failover after a lost write, or a file that a power cut has
-reverted. A setting alone explains nothing, because a design that can lose writes in one way may have lost them in
-another.
+Each explanation needs an event of this run, such as a failover after a lost write. A setting alone explains nothing,
+because a design that can lose writes in one way may have lost them in another.
 """
 
 from collections import Counter
@@ -39,13 +38,14 @@ from chaosctl.reports.screen.blocks import DETAIL, NoteLine
 from chaosctl.reports.timeline.shown_outages import longest_outage
 from chaosctl.support.text import printable
 
-MISSING_FSYNC: dict[Reversion, str] = {
-    "renamed-back": 'undid the rename of "{old_name}" to "{file}" at {node}: the directory needs an fsync after it',
-    "emptied": 'left "{file}" at {node} empty: its content needs an fsync',
-    "restored": 'restored the old "{file}" at {node}: the directory needs an fsync after a removal',
-    "removed": 'removed "{file}" at {node}: a new file and its directory both need an fsync',
+REVERSIONS: dict[Reversion, str] = {
+    "renamed-back": 'undid the rename of "{old_name}" to "{file}" at {node}, which no fsync of the directory followed',
+    "emptied": 'emptied "{file}" at {node}, which had no fsync yet',
+    "restored": 'restored the old "{file}" at {node}, whose directory had no fsync yet',
+    "removed": 'removed the new "{file}" at {node}, because it or its directory had no fsync yet',
 }
-"""What a power cut did, the most telling first. It also reverts files that do not matter, such as a draft."""
+"""What a power cut did, the most telling first. It is a fact and no "Why": nothing recorded ties a file to a failure,
+and a correct program too loses the changes that it has not acknowledged."""
 
 MAX_FILE_CALLS = 10
 
@@ -56,7 +56,7 @@ def why_notes(run: StoredRun) -> list[NoteLine]:
         return _notes_on_separate_nodes(run.recording)
     notes = []
     if failed_checks(run):
-        notes += [NoteLine("Why", f"The power cut {effect}.") for effect in _effects_of_power_cut(run)]
+        notes += [NoteLine("Disk", f"The power cut {effect}.") for effect in _effects_of_power_cut(run)]
         notes += [NoteLine(DETAIL, text) for text in _last_file_calls(run)]
     if DURABILITY in failed_checks(run) and not nodes_with_disk_loss(run.recording):  # That is no trade-off.
         notes += [NoteLine("Why", _why_lost(run.recording)), NoteLine("Accept", _accepting_threshold(run))]
@@ -135,14 +135,15 @@ def _accepting_threshold(run: StoredRun) -> str:
 
 
 def _effects_of_power_cut(run: StoredRun) -> Iterator[str]:
-    """Yield which write the power cut that is to blame has torn, and which fsync it found missing."""
+    """Yield which write the power cut that is to blame has torn, and which files it has reverted."""
     tears = [tear for tear in events_of(run.recording, WriteTorn) if _follows_cause(run, tear.time)]
     for tear in tears[:1]:
         kept = f"{tear.boundary - tear.start} of {tear.end - tear.start} bytes"
         yield f'tore a write to "{tear.file}" at {tear.node}: it kept {kept}, up to offset {tear.boundary}'
     files = [file for file in events_of(run.recording, FileReverted) if _follows_cause(run, file.time)]
-    if file := min(files, key=lambda file: list(MISSING_FSYNC).index(file.how), default=None):
-        yield MISSING_FSYNC[file.how].format(file=file.file, old_name=file.old_name, node=file.node)
+    if file := min(files, key=lambda file: list(REVERSIONS).index(file.how), default=None):
+        effect = REVERSIONS[file.how].format(file=file.file, old_name=file.old_name, node=file.node)
+        yield f"{effect} (one of {len(files)} changes that it undid)" if len(files) > 1 else effect
 
 
 def _follows_cause(run: StoredRun, time_ns: int) -> bool:

@@ -72,6 +72,17 @@ def test_an_unfinished_run_has_no_sign_and_no_gate(store):
     assert (screen.headline.result, screen.gate) == (None, [])
 
 
+def test_a_file_that_a_power_cut_reverted_is_stated_but_not_as_the_cause(store):
+    builder, verdict = failed_run()
+    builder.event(9000, "", "last_restart", role="runner", stop="power cut", nodes=["n1"])
+    builder.event(9001, "n1", "file_reverted", role="runner", file="draft.contact", how="restored")
+    builder.event(9002, "n1", "died", role="runner", why="exited")
+
+    (note,) = [note for note in screen_of(store(builder, verdict)).notes if "draft.contact" in note.text]
+
+    assert note.label != "Why"
+
+
 def test_the_gate_has_each_check_that_did_not_pass_and_each_threshold_with_its_scope(store):
     builder, verdict = failed_run()
     missed = {"max": 0.5, "value": 0.75, "samples": 8, "result": "fail"}
