@@ -112,12 +112,12 @@ def _signed(result: Verdict | None, text: str, symbols: Symbols) -> Text:
 
 
 def _answer_lines(answer: str, symbols: Symbols, limit: int) -> list[Text]:
-    """Begin each sentence on a new line, unless both fit on one, or that would take too many lines."""
+    """Begin each sentence and each quoted error on a new line, unless all fit on one, or that takes too many lines."""
     width = COLUMNS - len(INDENT)
     answer = re.sub(r"(?<=\d) of (?=\d)", "\N{NO-BREAK SPACE}of\N{NO-BREAK SPACE}", answer)
     lines = _wrap(answer, width, symbols, limit)
     by_sentence = []
-    for sentence in re.split(r"(?<=\.) ", answer):
+    for sentence in re.split(r"(?<=\.) |(?<=:) (?=')", answer):
         by_sentence += _wrap(sentence, width, symbols, limit)
     if len(lines) > 1 and len(by_sentence) <= ANSWER_LINES:
         lines = by_sentence

@@ -4,10 +4,12 @@ from random import Random
 
 import pytest
 
-from chaosctl.recording.files.verdict_document import Verdict
+from chaosctl.recording.files.verdict_document import Rank, Verdict
 from chaosctl.reports.details.anomalies import found_anomalies
 from chaosctl.reports.screen.answer import brief_answer
 from chaosctl.reports.screen.of_run import screen_of
+from tests.reports.printed import first_screen
+from tests.reports.samples import failed_run
 
 SYSTEMS = (
     'pattern = "single"',
@@ -72,3 +74,30 @@ def test_a_pass_says_so_before_it_counts_the_anomalies_that_it_allows(simulated)
     assert run.verdict.verdict is Verdict.PASS
     assert answer.index("passed") < answer.index("stale")
     assert brief.index("allowed") < brief.index("stale")
+
+
+def test_an_exit_comes_first_with_its_error_in_one_piece_although_the_data_is_undecided(store):
+    builder, verdict = failed_run()
+    error = "'ValueError: no peer to gossip with'"
+    exited = {"result": "fail", "rank": Rank.PROGRESS, "has_exits": True}
+    verdict["checks"] = {
+        "set-full": {"result": "unknown", "rank": Rank.DATA, "why": "No final read succeeded."},
+        "progress": exited | {"why": f"n1 exited unexpectedly at 0.515 s with status 1: {error}."},
+    }
+
+    _headline, first, second, *_others = first_screen(store(builder, verdict)).splitlines()
+
+    assert "n1 exited" in first
+    assert error in second
+
+
+@pytest.mark.thorough
+def test_the_late_replies_of_a_delay_are_no_trouble(simulated):
+    run = simulated("""
+        seed = 1
+        duration = "1500ms"
+        system.pattern = "tcc"
+        faults = [{ kind = "delay", amount = "130ms", at = "300ms", duration = "1s" }]
+    """)
+    assert run.metrics.find("availability", phase="faults").value < 1, "some replies came too late"
+    assert "Trouble" not in [note.label for note in screen_of(run).notes]
