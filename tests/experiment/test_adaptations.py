@@ -174,9 +174,10 @@ CRASH = '{ kind = "crash", target = "n2", at = "2s", %s }'
     ],
     ids=["local", "no end", "slow", "stated", "far", "regions and cut short", "moved start", "stated start"],
 )
-def test_one_note_names_what_was_adapted(text, adapted):
+def test_the_notes_name_what_was_adapted(text, adapted):
     notes = notes_of_run(text)["Adapted"]
-    assert [bool(re.search(adapted, note)) for note in notes] == ([True] if adapted else [])
+    assert bool(notes) == bool(adapted)
+    assert re.search(adapted, " ".join(notes))
 
 
 # The two questions of Paxos.
