@@ -101,7 +101,9 @@ def _failed_requests(run: StoredRun) -> str:
     if not calls:
         return ""
     counted = {call.invoked.index for call in demand_of(run.recording).calls}
-    when = "without a fault" if any(call.invoked.index in counted for call in calls) else "at startup"
+    under_load = [call for call in calls if call.invoked.index in counted]
+    when = "without a fault" if under_load else "at startup"
+    calls = under_load or calls
     [(most_common_label, _count)] = Counter(call.last.error_label for call in calls).most_common(1)
     error = _error_logged_during(run, calls) or most_common_label or "no response"
     return f"{count_text(len(calls), 'request')} failed {when}: {shorten(error, MAX_QUOTE_CHARS)}"

@@ -58,6 +58,12 @@ def test_an_overload_excuses_a_missed_threshold_only_at_the_default_rate(events,
     assert with_elections(RecordingBuilder(events, default_rate=default_rate), 2).verdict == verdict
 
 
+def test_an_overload_excuses_no_threshold_of_a_system_that_has_died():
+    run = RecordingBuilder(f"{GROWING_QUEUE}; !n1 exited expected=false", default_rate=50)
+    [threshold] = with_elections(run, 2, checks=["progress"]).thresholds
+    assert threshold.result == "fail"
+
+
 def test_a_threshold_alone_can_pass_a_run():
     assert with_elections(RecordingBuilder(), 1, checks=()).why == "1 threshold met"
 

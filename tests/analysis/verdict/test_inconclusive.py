@@ -143,7 +143,7 @@ def test_a_load_with_pauses_must_meet_a_fault_unless_one_has_a_trigger(events, l
     ("subject_kind", "events", "count", "outcome", "advice"),
     [
         ("pattern", "", 9, ERROR, None),
-        ("pattern", "", 10, ERROR, "No cas succeeded, of 10 sent: cas through n1: crash. Fix cas"),
+        ("pattern", "", 10, ERROR, "No cas succeeded: cas through n1: crash. Fix cas"),
         ("node", "", 9, ERROR, "Set grace"),
         ("node", "", 1, "fail:not-supported", "Fix cas"),
         ("node", "", 10, TIMEOUT, "set workload.timeout"),
@@ -156,3 +156,10 @@ def test_each_kind_of_operation_must_succeed_once(subject_kind, events, count, o
     run = RecordingBuilder(events, subject_kind=subject_kind).calls(1).calls(count, outcome, f="cas")
     assert_says(reasons(run), advice)
     assert reasons(run.calls(1, f="cas")) == []
+
+
+@pytest.mark.parametrize("outcome", [ERROR, TIMEOUT])
+@pytest.mark.parametrize(("read_successes", "cause"), [(0, "never-succeeded"), (1, "overloaded")])
+def test_the_rate_is_not_blamed_for_one_kind_that_never_succeeds(outcome, read_successes, cause):
+    run = RecordingBuilder(subject_kind="service", default_rate=30).calls(10).calls(20, outcome, f="read")
+    assert causes(run.calls(read_successes, f="read")) == [cause]
