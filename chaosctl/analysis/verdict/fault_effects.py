@@ -28,7 +28,7 @@ from chaosctl.faults.row import FaultRow, MissedStart
 from chaosctl.recording.calls import calls_of
 from chaosctl.recording.event_types.runner import FileDamaged, NoFileDamaged, NotTried
 from chaosctl.recording.events import events_of, was_emitted
-from chaosctl.recording.recording import Recording
+from chaosctl.recording.recording import Recording, traffic_of
 
 MISSED_CALLS = {
     "slow": (
@@ -178,10 +178,11 @@ def _hidden_by_longer_stop(recording: Recording, history: _FaultHistory) -> Cove
 
 def _type_never_sent(recording: Recording, fault: Fault) -> str:
     """Return the type of message that a fault selects, if the whole message log has none of it. Otherwise ""."""
-    has_whole_log = recording.info.sees_messages and recording.complete and recording.client_messages is None
+    knows_all_traffic = recording.traffic is not None or recording.client_messages is None
+    has_whole_log = recording.info.sees_messages and recording.complete and knows_all_traffic
     if not (has_whole_log and isinstance(fault, LinkFault) and fault.message_type):
         return ""
-    was_sent = any(row.type == fault.message_type for row in recording.messages())
+    was_sent = any(message_type == fault.message_type for _, _, message_type in traffic_of(recording).sent_ns)
     return "" if was_sent else fault.message_type
 
 

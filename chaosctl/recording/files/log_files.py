@@ -89,13 +89,14 @@ class GrowingLog(Generic[Row]):
         return self._decoder.decode_lines(lines)
 
 
-def read_rows(path: Path, row_type: type[Row]) -> Iterator[Row]:
+def read_rows(path: Path, row_type: type[Row], start: int = 0) -> Iterator[Row]:
     """Yield the rows of a file in the current format, or none if it does not exist. Raises BadInput for an invalid row.
 
-    A truncated last line is skipped. Use `count_rows` to detect it.
+    A truncated last line is skipped. Use `count_rows` to detect it. To get only the rows that were written after a
+    flush, pass the size that the file had then as `start`.
     """
     decode = msgspec.json.Decoder(row_type, dec_hook=decode_fault).decode
-    for number, line in enumerate(migrate_lines(path, read_lines(path)), 1):
+    for number, line in enumerate(migrate_lines(path, read_lines(path, start)), 1):
         try:
             row = decode(line)
         except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
@@ -105,23 +106,23 @@ def read_rows(path: Path, row_type: type[Row]) -> Iterator[Row]:
         yield row
 
 
-def read_operations(path: Path) -> Iterator[Operation]:
+def read_operations(path: Path, start: int = 0) -> Iterator[Operation]:
     """Like `read_rows`, but equal names become one string. Separate copies would take almost half of the memory."""
-    for row in read_rows(path, Operation):
+    for row in read_rows(path, Operation, start):
         row.f = intern(row.f)
         row.node = intern(row.node)
         row.client = intern(row.client)
         yield row
 
 
-def read_lines(path: Path) -> Iterator[bytes]:
+def read_lines(path: Path, start: int = 0) -> Iterator[bytes]:
     """Yield the lines of a log with their line ends, or none if it does not exist. Raises BadInput if it is damaged.
 
     A truncated log is read as far as it goes. Use `count_rows` to detect it.
     """
     partial_line = bytearray()
     with suppress(EOFError):  # The log ends inside a gzip member.
-        for chunk in _read_chunks(path):
+        for chunk in _read_chunks(path, start):
             lines, newline, rest = chunk.rpartition(b"\n")
             if newline:
                 yield from BytesIO(partial_line + lines + newline)
@@ -144,11 +145,12 @@ def count_rows(path: Path) -> int | None:
     return count if chunk.endswith(b"\n") else None
 
 
-def _read_chunks(path: Path) -> Iterator[bytes]:
+def _read_chunks(path: Path, start: int = 0) -> Iterator[bytes]:
     """Yield the content of a log in pieces. Raises EOFError if it ends inside a gzip member."""
     try:
         allowed_bytes = MAX_EXPANSION * path.stat().st_size + CHUNK_BYTES
-        with gzip.open(path) if _is_compressed(path) else path.open("rb") as file:
+        with path.open("rb") as raw, gzip.open(raw) if _is_compressed(path) else raw as file:
+            raw.seek(start)
             while chunk := file.read1(CHUNK_BYTES):  # `read` would drop what precedes a truncation.
                 allowed_bytes -= len(chunk)
                 if allowed_bytes < 0:
