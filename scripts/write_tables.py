@@ -32,7 +32,7 @@ from pathlib import Path
 from typing import Any
 
 from chaosctl.recording.files.search_documents import label_text
-from chaosctl.reports.wording.numbers import at_least_text, bounds_text, value_text
+from chaosctl.reports.wording.numbers import TIMED_OUT, at_least_text, bounds_text, value_text
 
 ROOT = Path(__file__).parents[1]
 MORE_TABLES = ROOT / "tests" / "cli" / "more_tables.md"
@@ -201,6 +201,8 @@ def _verdict(column: dict[str, Any]) -> str:
 def _cell(value: dict[str, Any] | None, statistics: Sequence[str], unit: str) -> str:
     if value is None:
         return "-"
+    if value["timed_out"]:
+        return TIMED_OUT
     if value["upper_bound"] and not value["at_least"] and (statistics == ("median",) or not value[statistics[-1]]):
         return bounds_text((value["lower_bound"], value["upper_bound"]), unit)
     write_number = at_least_text if value["at_least"] else value_text

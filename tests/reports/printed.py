@@ -67,8 +67,6 @@ def strip_rows(run, kind):
 
 def range_of(text):
     """Return the lowest and the highest number that a text such as "< 0.05 s", "≥ 9 ms" or "1–2 s" stands for."""
-    if text == "?":
-        return 0, inf
     match = RANGE.match(text)
     number = float(match["low"])
     if match["sign"] == "< ":

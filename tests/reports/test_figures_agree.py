@@ -19,10 +19,16 @@ from chaosctl.play.results import client_card
 from chaosctl.recording.files.recorder import Rows
 from chaosctl.reports.ci import junit, markdown
 from chaosctl.reports.details.failed_requests import reasons_by_phase
+from chaosctl.reports.details.tables import metric_table
 from chaosctl.reports.html import page
+from chaosctl.reports.run_history.runs import read_history
+from chaosctl.reports.run_history.screen import history_screen
+from chaosctl.reports.screen.values import measured_text
+from chaosctl.reports.timeline.outage_words import outage_text
+from chaosctl.reports.timeline.shown_outages import listed_outages
 from tests.analysis.metrics.run_builder import RunBuilder
 from tests.conftest import plan_of
-from tests.reports.printed import cell_of, first_screen, report_of, unwrapped, visible_words
+from tests.reports.printed import cell_of, first_screen, range_of, report_of, unwrapped, visible_words
 
 pytestmark = pytest.mark.thorough
 
@@ -99,13 +105,14 @@ def test_each_figure_has_one_value_in_all_formats(simulated, seed):
     run = simulated(experiment)
     texts, game = texts_of(run), text_of_game(experiment, run)
     assert_outages_agree(texts, game)
+    assert_lengths_are_the_stored_ones(texts, run)
     assert_requests_agree(texts, game, run)
     lost = run.metrics.find("lost-writes")
     assert int(the_only(LOST, texts) or 0) == (lost.value if lost else 0)
 
 
 def assert_outages_agree(texts, game):
-    bars = re.findall(rf"{LENGTH}(?: for the [^.]*?)?, from {TIME} to {TIME}", texts["HTML"])
+    bars = re.findall(rf"{LENGTH}(?: for the [^.]*?)?, from {TIME} (?:to {TIME}|until)", texts["HTML"])
     drawn = {(start, length) for length, start, _end in bars}
     outage = rf"{TIME} (?:clients|\")[^.]*? see an outage of {LENGTH}"
     assert set(re.findall(outage, texts["report"])) == set(re.findall(outage, texts["HTML"])) == drawn
@@ -117,6 +124,23 @@ def assert_outages_agree(texts, game):
     downtime = the_only(DOWNTIME, texts)
     if "was down for" in texts["terminal"]:
         assert downtime in {length for length, *_ in bars}
+
+
+def assert_lengths_are_the_stored_ones(texts, run):
+    """Assert that the table of all metrics has each outage once, and with the length that the timeline gives it."""
+    stored = [each for each in run.metrics.values_of("downtime") if each.phase == "all" and not (each.f or each.node)]
+    lengths = {measured_text(run, "downtime", each) for each in stored}
+    rows = [cells for name, *cells in metric_table(run, show_all=True).rows if name.startswith("downtime")]
+    assert all(not any(in_phases) and whole in lengths for *in_phases, whole in rows)
+    in_table = [whole for *_, whole in rows if range_of(whole)[0]]
+    assert len(in_table) <= len({(each.value, each.is_lower_bound) for each in stored if each.value})
+
+    for listed in listed_outages(run.recording):
+        of_outage = {measured_text(run, "downtime", each) for each in stored if each.value == listed.outage.seconds}
+        if of_outage:
+            assert of_outage.intersection(in_table) == {outage_text(run, listed.outage)}
+    if minority := the_only(rf"minority (?:for|had an outage of|had to wait for) {LENGTH}", texts):
+        assert minority in in_table
 
 
 def assert_requests_agree(texts, game, run):
@@ -145,6 +169,29 @@ def test_a_latency_that_is_a_timeout_says_so_in_all_formats(simulated):
     """)
     assert cell_of(run, "latency-p95") == "timed out"
     assert the_only(r"≥ \d+ ms(?: \(timed out\))?", texts_of(run)).endswith("(timed out)")
+    trends = history_screen(read_history(run.folder.parent)).trends
+    assert {row.name: row.points[-1].text for row in trends.rows}["latency-p95"] == "timed out"
+
+
+def test_an_outage_that_never_ended_has_no_time_of_its_end(store):
+    builder = RunBuilder(1, pattern="", end_ms=3000, leader_event=None, subject_kind="service")
+    for time_ms in range(100, 3000, 100):
+        builder.call(time_ms, 5, node="n1", f="write", value=time_ms, outcome="ok" if time_ms < 1000 else "fail")
+    verdict = judge(builder.recording, ExpectTable(), [], measure_all(builder.recording))
+    html = texts_of(store(builder, msgspec.to_builtins(verdict)))["HTML"]
+    assert re.findall(rf"≥ {TIME}, from {TIME}( to {TIME})?", html) == [("1.90 s", "1.000 s", "", "")]
+
+
+def test_lost_writes_that_are_not_proven_have_their_stored_bounds(simulated):
+    run = simulated("""
+        seed = 12
+        system = { pattern = "quorum-register", options = { r = 1, w = 1 } }
+        faults = [{ kind = "partition", groups = [["n1"], ["rest"]], at = "1s", duration = "1s" }]
+    """)
+    lost, table = run.metrics.find("lost-writes"), metric_table(run, show_all=True)
+    assert (lost.value, lost.is_lower_bound) == (0, True)
+    assert {name: cells[-1] for name, *cells in table.rows}["lost-writes"] == "≥ 0"
+    assert any(str(lost.extra["at_most"]) in note for note in table.notes if "lost-writes" in note)
 
 
 def test_an_outage_of_reads_and_writes_names_neither(simulated):

@@ -10,18 +10,23 @@ slice. A slice is the part of a metric for one side of a partition, one region, 
 value or threshold with `f` set covers only the operation of that name, and has no row. Neither has a slice that
 is 0 in every phase: a note below the table names such metrics.
 
+An outage has one length. Each slice would give it other bounds, and a phase has only a part of it. So `downtime` is
+shown only for the whole run, and only in the first row that has this outage as its longest.
+
 All text is free of control characters, but not yet escaped for HTML or Markdown.
 """
 
+from collections import defaultdict
 from collections.abc import Iterator
 from typing import NamedTuple, get_args
 
 import msgspec
 
 from chaosctl.analysis.checks.evidence import count_text
+from chaosctl.analysis.facts.visibility import visibility_of
 from chaosctl.analysis.metrics import METRICS
 from chaosctl.analysis.metrics.demand import Result, demand_of
-from chaosctl.recording.files.measurements import REGION_PREFIX, MeasuredMetric, MeasuredValue, RunMetrics
+from chaosctl.recording.files.measurements import REGION_PREFIX, MeasuredValue, RunMetrics
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.files.verdict_document import ThresholdResult
 from chaosctl.reports.screen.values import NOT_MEASURED, PHASE_HEADINGS, left_out_words, measured_text
@@ -114,12 +119,14 @@ def metric_table(run: StoredRun, *, show_all: bool) -> MetricTable:
     metrics = run.metrics or RunMetrics()
     rows: list[tuple[str, ...]] = []
     zeros: list[str] = []
+    same_outages = _rows_of_each_outage(metrics, show_all=show_all)
+    repeats = {label for labels in same_outages for label in labels[1:]}
     for name in _metrics_in_registry_order(metrics):
         zero = measured_text(run, name, MeasuredValue(0))
-        for part, by_phase in _slices_of(metrics[name]):
-            if (part.side or part.fault) and not show_all:
-                continue
+        for part, by_phase in _slices_of(name, metrics, show_all=show_all):
             label = _row_name(name, part)
+            if label in repeats:
+                continue
             cells = [measured_text(run, name, by_phase.get(phase)) for phase in phases]
             is_zero_throughout = set(cells) <= {"", zero}
             is_zero_news = name == "availability" and bool(part.region)  # A whole region was never served.
@@ -128,7 +135,18 @@ def metric_table(run: StoredRun, *, show_all: bool) -> MetricTable:
             elif any(cells) and name != "operations":
                 zeros.append(label)
     headings = tuple(PHASE_HEADINGS[phase] for phase in phases)
-    return MetricTable(headings, rows, list(_table_notes(run, metrics, zeros)))
+    notes = [f"The same outage: {'; '.join(labels)}." for labels in same_outages if len(labels) > 1]
+    return MetricTable(headings, rows, [*notes, *_table_notes(run, metrics, zeros)])
+
+
+def _rows_of_each_outage(metrics: RunMetrics, *, show_all: bool) -> list[list[str]]:
+    """Return the names of the rows of `downtime`, grouped by their longest outage."""
+    labels = defaultdict(list)
+    for part, by_phase in _slices_of("downtime", metrics, show_all=show_all):
+        longest = by_phase["all"]
+        if longest.value:
+            labels[longest.value, longest.is_lower_bound].append(_row_name("downtime", part))
+    return list(labels.values())
 
 
 def _table_notes(run: StoredRun, metrics: RunMetrics, zeros: list[str]) -> Iterator[str]:
@@ -137,6 +155,12 @@ def _table_notes(run: StoredRun, metrics: RunMetrics, zeros: list[str]) -> Itera
     has_availability = "availability" in metrics
     if zeros:
         yield f"Zero throughout: {'; '.join(zeros)}."
+    if (downtime := overall_value(run, "downtime")) and downtime.bound_f and not downtime.is_lower_bound:
+        yield "An upper bound of downtime may rest on one kind of request, so a rare kind widens it."
+    if (lost := overall_value(run, "lost-writes")) and "at_most" in lost.extra:
+        yield f"lost-writes counts proven losses. The run cannot exclude up to {lost.extra['at_most']}."
+    if lost and visibility_of(run.recording).unreplicated:
+        yield "A write that is missing only on some nodes is not in lost-writes, because the others still have it."
     if has_availability and (ready_ns := demand_of(run.recording).startup.end_ns):
         yield f"The system was ready at {time_text(ready_ns)}. Earlier failures do not lower availability."
     if info.grace and "operations" in metrics:
@@ -152,11 +176,13 @@ class _Slice(NamedTuple):
     type: str
 
 
-def _slices_of(metric: MeasuredMetric) -> list[tuple[_Slice, dict[str, MeasuredValue]]]:
+def _slices_of(metric: str, metrics: RunMetrics, *, show_all: bool) -> list[tuple[_Slice, dict[str, MeasuredValue]]]:
     """Return each slice with its values by phase. Sort by side, and then results from ok to indeterminate."""
     slices: dict[_Slice, dict[str, MeasuredValue]] = {}
-    for value in metric.values:
-        if not value.f and not value.node:
+    for value in metrics.values_of(metric):
+        is_part_of_outage = metric == "downtime" and value.phase != "all"
+        is_detail = bool(value.side or value.fault) and not show_all
+        if not (value.f or value.node or is_part_of_outage or is_detail):
             slices.setdefault(_Slice(value.side, value.region, value.fault, value.type), {})[value.phase] = value
     ranks = {result: rank for rank, result in enumerate(get_args(Result))}
     ordered = sorted(slices, key=lambda part: (part.side, part.region, ranks.get(part.type, len(ranks))))

@@ -71,6 +71,7 @@ class _Episode(NamedTuple):
     end_ns: int
     labels: Sequence[str] = ()
     is_blamed: bool = False
+    is_end_known: bool = True
 
 
 def tracks_of(run: StoredRun, fault_timeline: FaultTimeline | None, scale: Scale) -> list[Track]:
@@ -164,7 +165,9 @@ def _outage_tracks(run: StoredRun, scale: Scale) -> Iterator[Track]:
     of_system, of_some = [], []
     for listed in listed_outages(run.recording):
         outage, length = listed.outage, outage_text(run, listed.outage)
-        episode = _Episode(outage.start_ns, listed.recovered_ns or outage.end_ns, [length])
+        episode = _Episode(
+            outage.start_ns, listed.recovered_ns or outage.end_ns, [length], is_end_known=not outage.is_open
+        )
         if outage in counted_outages(run.recording):
             of_system.append(episode)
         else:
@@ -179,7 +182,9 @@ def _outage_tracks(run: StoredRun, scale: Scale) -> Iterator[Track]:
 def _bar(episode: _Episode, scale: Scale) -> TrackBar:
     left, right = scale.x(episode.start_ns), scale.x(episode.end_ns)
     when = f"at {time_text(episode.start_ns)}"
-    if episode.end_ns > episode.start_ns:
+    if not episode.is_end_known:
+        when = f"from {time_text(episode.start_ns)} until the load ended"
+    elif episode.end_ns > episode.start_ns:
         when = f"from {time_text(episode.start_ns)} to {time_text(episode.end_ns)}"
     tooltip = printable(", ".join([*episode.labels[:1], when]))
     return TrackBar(left, round(max(MIN_BAR_WIDTH, right - left), 2), tooltip, episode.is_blamed)

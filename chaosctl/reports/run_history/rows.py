@@ -47,7 +47,7 @@ def rows_of(history: History) -> list[dict[str, Any]]:
     for series in history.series:
         columns = [series.name + suffix for suffix in SUFFIXES]
         for row, reading in zip(rows, series.readings, strict=True):
-            row.update(zip(columns, reading or (None, None, None), strict=True))
+            row.update(zip(columns, reading[: len(columns)] if reading else (None, None, None), strict=True))
     return rows
 
 

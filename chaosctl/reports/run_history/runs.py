@@ -49,6 +49,7 @@ class RunValue(NamedTuple):
     at_least: float
     at_most: float | None
     """These two enclose the real value, and are equal if it is exact. A lower bound has no `at_most`."""
+    is_timeout: bool
 
 
 @dataclass
@@ -221,10 +222,11 @@ def _series_of(runs: Sequence[PastRun]) -> Iterator[MetricSeries]:
         for metrics, own in zip(metrics_by_run, by_run, strict=True):
             if metrics is None:
                 readings.append(None)
-            elif name in own:  # What the verdict rests on, which may be worse than the metric's total.
-                readings.append(_reading(own[name][0]))
-            else:
-                readings.append(_reading(_find(metrics, newest[0]) if newest else metrics.find(metric)))
+                continue
+            measured = _find(metrics, newest[0]) if newest else metrics.find(metric)
+            # The verdict rests on the value of a threshold, which may be worse than the metric's total.
+            shown = own[name][0] if name in own else measured
+            readings.append(_reading(shown, is_timeout=measured is not None and measured.is_timeout))
         described = [metrics[metric] for metrics in metrics_by_run if metrics and metric in metrics]
         if described and any(readings):
             unit, better = described[-1].unit, described[-1].better
@@ -257,11 +259,11 @@ def _find(metrics: RunMetrics, threshold: ThresholdResult) -> MeasuredValue | No
     return metrics.find(threshold.metric, **selection)
 
 
-def _reading(measured: MeasuredValue | ThresholdResult | None) -> RunValue | None:
+def _reading(measured: MeasuredValue | ThresholdResult | None, *, is_timeout: bool) -> RunValue | None:
     if measured is None or measured.value is None:
         return None
     numbers = [measured.value, *measured.bounds]
     if not all(isinstance(number, int | float) and math.isfinite(number) for number in numbers):
         return None
     ends = measured.bounds or numbers
-    return RunValue(measured.value, min(ends), None if measured.is_lower_bound else max(ends))
+    return RunValue(measured.value, min(ends), None if measured.is_lower_bound else max(ends), is_timeout)

@@ -33,7 +33,7 @@ from chaosctl.reports.screen.blocks import (
 from chaosctl.reports.screen.layout import ROWS, screen_lines
 from chaosctl.reports.searches.search_screen import counted, search_label
 from chaosctl.reports.wording.formatting import join_nonempty
-from chaosctl.reports.wording.numbers import bounds_text
+from chaosctl.reports.wording.numbers import TIMED_OUT, bounds_text
 from chaosctl.reports.wording.symbols import UNICODE
 from chaosctl.support.errors import ExitCode
 from chaosctl.support.text import abbreviate, printable, shell_argument
@@ -166,7 +166,8 @@ def _trend_row(series: MetricSeries) -> TrendRow:
 
 def _trend_point(reading: RunValue, series: MetricSeries) -> TrendPoint:
     bounds = (reading.at_least, reading.at_most or reading.at_least)
-    return TrendPoint(bounds_text(bounds, series.unit, series.limits, is_open=reading.at_most is None), *reading)
+    text = bounds_text(bounds, series.unit, series.limits, is_open=reading.at_most is None)
+    return TrendPoint(TIMED_OUT if reading.is_timeout else text, reading.value, reading.at_least, reading.at_most)
 
 
 # What was changed.

@@ -10,6 +10,7 @@ region to which they belong even after a failover. Suppose that a partition isol
 from bisect import bisect_left
 from collections import Counter
 from collections.abc import Collection
+from itertools import product
 from operator import attrgetter
 from typing import NamedTuple
 
@@ -24,6 +25,7 @@ from chaosctl.analysis.metrics.outages import outages_of
 from chaosctl.recording.calls import workload_calls
 from chaosctl.recording.files.measurements import MeasuredValue
 from chaosctl.recording.recording import Recording, cached_per_recording
+from chaosctl.recording.spans import Span
 from chaosctl.support.units import END_OF_TIME
 
 MIN_UNTOLD_SHARE = 1 / 3
@@ -101,15 +103,29 @@ def kinds_down_longest(recording: Recording) -> list[str]:
 
 
 def length_of(recording: Recording, outage: OutageEstimate) -> MeasuredValue:
-    """Return the bounds of an outage. Those of the system's longest one are the run's `downtime`.
+    """Return the bounds of an outage: the `downtime` of the first slice in which it is the longest, or else its own.
 
     Several estimates may describe one outage, such as that of all requests, and that of a fault. They share its span.
     """
-    counted = counted_outages(recording)
-    index = bisect_left(counted, outage.start_ns, key=attrgetter("start_ns"))
-    whole = counted[index] if index < len(counted) and counted[index].span == outage.span else outage
-    estimates = outages_of(recording).counted_for_slice(Slice()) if whole is longest_outage(recording) else [whole]
-    return downtime_of(estimates, demand_of(recording).phases)
+    own = downtime_of([outage], demand_of(recording).phases)
+    return _lengths_by_span(recording).get(outage.span, own)
+
+
+@cached_per_recording
+def _lengths_by_span(recording: Recording) -> dict[Span, MeasuredValue]:
+    """The slices are in the order of the table of all metrics, which gives an outage only its first row."""
+    outages, phases = outages_of(recording), demand_of(recording).phases
+    fault_names = dict.fromkeys(fault.row.name for fault in phases.faults)
+    places = product(["", *sorted(recording.info.regions)], ["", *fault_names])
+    groups = [outages.counted_for(Slice(region=region), fault) for region, fault in places]
+    groups += [outages.counted_for_slice(Slice(side=name)) for name in sorted({side.name for side in phases.sides})]
+    groups += [outages.counted_for_slice(Slice(node=home)) for home in sorted(outages.homes)]
+    groups += [[outage] for outage in counted_outages(recording)]
+    lengths: dict[Span, MeasuredValue] = {}
+    for estimates in filter(None, groups):
+        longest = max(estimates, key=attrgetter("seconds"))
+        lengths.setdefault(longest.span, downtime_of(estimates, phases))
+    return lengths
 
 
 def faults_behind_downtime(recording: Recording) -> list[FaultPeriod]:

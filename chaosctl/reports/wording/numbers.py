@@ -30,9 +30,7 @@ def value_text(value: float, unit: str, limits: Collection[float] = ()) -> str:
 
 
 def at_least_text(value: float, unit: str, limits: Collection[float] = ()) -> str:
-    """Return a lower bound. One of 0 says nothing, and is "?"."""
-    if not value:
-        return "?"
+    """Return a lower bound."""
     # "≥ 1000 ms" allows for more than a limit of 1000 ms, so more digits are needed only if it fell below a limit.
     digits = _digits(value, unit, (), math.floor)
     scale = 100 if unit == "share" else 1
