@@ -238,7 +238,7 @@ COUNTS = {
     "unit of money created": Recount.surplus,
     "unit of money lost": lambda run: -run.surplus(),
     "unit of money overdrawn": Recount.overdrawn,
-    "unit of money still reserved": Recount.reserved,
+    "unit of money held by in-doubt transactions": Recount.reserved,
     "unit of money released without a reservation": lambda run: -run.reserved(),
     "row still locked": Recount.locked_rows,
     "transfer partially committed": Recount.partial_transfers,
@@ -250,6 +250,7 @@ COUNTS = {
     "read stale by more than (.*) s": Recount.outdated_stock,
     "read stale": Recount.stale_reads,
     "acknowledged write lost": Recount.lost_writes,
+    "acknowledged write kept only by the acknowledging node": Recount.lost_writes,
     "acknowledged write still missing on (.*) at the end": lambda run, nodes: len(
         run.missing_at_end(*nodes.split(" or ")) - run.missing_at_end("n1")
     ),

@@ -115,7 +115,9 @@ def test_a_write_that_the_only_leader_has_is_missing_on_a_replica_and_not_lost(j
 
     run = judged(builder, {"key-value": "linearizable", "g-set": "set-full", "g-counter": "counter-bounds"}[workload])
     damage = found_anomalies(run)[0].damage
-    assert (run.verdict.verdict, damage.amount, damage.effect == "lost") == ("fail", 1, is_lost)
+    assert (run.verdict.verdict, damage.amount) == ("fail", 1)
+    if leaders:  # Without any, the screen says that only n1 has kept the write.
+        assert (damage.effect == "lost") == is_lost
     assert run.metrics.find("lost-writes").value == int(is_lost)
 
 

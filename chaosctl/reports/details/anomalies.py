@@ -23,6 +23,7 @@ from chaosctl.analysis.checks.consistency.durability import Durability
 from chaosctl.analysis.facts.resurrections import resurrections_of
 from chaosctl.analysis.facts.visibility import visibility_of
 from chaosctl.analysis.facts.visibility.registers import conflict_losers
+from chaosctl.analysis.facts.visibility.unreplicated import state_of_lost
 from chaosctl.analysis.findings.damage import CAME_BACK
 from chaosctl.analysis.findings.gravity import by_gravity, gravity_of, tells_resurrection
 from chaosctl.analysis.metrics.consistency import checked_reads, lost_writes
@@ -184,9 +185,9 @@ def _counted_anomalies(run: StoredRun) -> dict[CountedAnomaly, Damage]:
     counted: dict[CountedAnomaly, Damage] = {}
     lost, stale = overall_value(run, "lost-writes"), overall_value(run, "stale-reads")
     if lost and lost.value:
-        times_ns = lost_write_times_ns(run)
+        times_ns, state = lost_write_times_ns(run), state_of_lost(run.recording, visibility_of(run.recording))
         counted["lost-writes"] = Damage(
-            int(lost.value), f"acknowledged {_noun(run)}", "lost", is_lower_bound=lost.is_lower_bound, times_ns=times_ns
+            int(lost.value), f"acknowledged {_noun(run)}", state, is_lower_bound=lost.is_lower_bound, times_ns=times_ns
         )
     # Without the metric, the history may be one that cannot be compared.
     if lost and (visibility := visibility_of(run.recording)).unreplicated:

@@ -92,8 +92,8 @@ def requests_clause(run: StoredRun) -> str:
 def _failures_clause(run: StoredRun) -> str:
     calls = counted_requests(run)
     clause = failures_text(calls)
-    # Without a failed check, the screen also has the availability, which leaves the grace period out.
-    if clause and not failed_checks(run) and len(calls) > len(demand_of(run.recording).calls_of(Slice())):
+    # The availability leaves the grace period out, so a count with it looks better.
+    if clause and len(calls) > len(demand_of(run.recording).calls_of(Slice())):
         return f"{clause}, counting the grace period"
     return clause
 

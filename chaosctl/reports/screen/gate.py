@@ -8,6 +8,7 @@
 from collections.abc import Iterator, Sequence
 
 from chaosctl.analysis.checks.evidence import count_text
+from chaosctl.analysis.findings.gravity import Gravity, gravity_of
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.files.verdict_document import Verdict, VerdictDocument
 from chaosctl.reports.details.anomalies import failed_checks, found_anomalies, ruled_out_anomalies
@@ -16,7 +17,7 @@ from chaosctl.reports.screen.blocks import STRIP_CELLS, GateLine
 from chaosctl.reports.screen.values import NOT_MEASURED, left_out_words, measured_text
 from chaosctl.reports.wording.formatting import join_nonempty
 from chaosctl.reports.wording.threshold_text import threshold_text
-from chaosctl.support.text import printable
+from chaosctl.support.text import as_clause, printable
 
 MAX_RULED_OUT = 2
 MAX_DAMAGE_LINES = 2
@@ -48,7 +49,10 @@ def _missing_failures(run: StoredRun, verdict: VerdictDocument) -> Iterator[Gate
 
 
 def _failed_checks(run: StoredRun) -> Iterator[GateLine]:
-    """Yield a line for each of the gravest checks that found damage of its own, and one that names the others."""
+    """Yield a line for each of the gravest checks that found something of its own, and one that names the others.
+
+    Beside damage, a violated invariant is quoted, because no other block tells it, and it is often the cause.
+    """
     damage_by_check: dict[str, str] = {}
     for anomaly in found_anomalies(run):
         if anomaly.damage:
@@ -57,8 +61,10 @@ def _failed_checks(run: StoredRun) -> Iterator[GateLine]:
     others = []
     for name, check in failed_checks(run).items():
         damage = "unhandled exception" if check.has_exception else damage_by_check.get(name)
-        if damage and len(lines) < MAX_DAMAGE_LINES:
-            lines.append(GateLine(Verdict.FAIL, name, damage))
+        is_quoted = bool(lines) and gravity_of(check) is Gravity.INVARIANT
+        found = damage or (as_clause(check.claim) if is_quoted else "")
+        if found and len(lines) < MAX_DAMAGE_LINES:
+            lines.append(GateLine(Verdict.FAIL, name, found))
         else:
             others.append(name)
     yield from lines

@@ -94,6 +94,8 @@ def steps_of(run: StoredRun) -> list[StepLine]:
     periods = [fault for fault in _faults_that_matter(run) if fault.start_ns <= seen_ns]
     faults = _starts_of(run.recording, periods)
     reactions = _reactions(run.recording, diagram, periods, [*evidence, *findings])
+    if evidence and not check.damage:  # The answer then has the claim.
+        findings = [moment for moment in findings if moment.text != as_clause(check.claim)]
 
     # The two ends of the evidence make the violation. Then each source gets a turn before any gets the rest.
     ends = [*findings, *evidence[-1:], *evidence[:1]]

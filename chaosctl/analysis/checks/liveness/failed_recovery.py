@@ -19,7 +19,7 @@ from statistics import median
 
 from msgspec.structs import replace
 
-from chaosctl.analysis.checks.evidence import key_name
+from chaosctl.analysis.checks.evidence import key_name, timed_evidence
 from chaosctl.analysis.facts.damaged_files import damaged_nodes
 from chaosctl.analysis.facts.overloads import overloads_of
 from chaosctl.analysis.facts.phases import Phases
@@ -33,7 +33,7 @@ from chaosctl.analysis.findings.advice import (
     timeout_advice,
 )
 from chaosctl.analysis.findings.liveness import as_suspected, why_no_spare_capacity
-from chaosctl.analysis.findings.result import Advice, CheckResult, Evidence, overdue, untested
+from chaosctl.analysis.findings.result import Advice, CheckResult, overdue, untested
 from chaosctl.recording.calls import calls_named, calls_of
 from chaosctl.recording.event_types.runner import NotRecovered, ProgramsRestarted, UnavailableOperation
 from chaosctl.recording.events import events_of
@@ -60,9 +60,11 @@ def find_outage(recording: Recording) -> CheckResult | None:
     worst = unserved[0]
     why = _outage_text(recording, outage, worst)
     evidence = [
-        Evidence(f"{operation.kind} through {operation.node}: {operation.error[:MAX_ERROR_CHARS]}")
-        for operation in unserved[:MAX_SHOWN_OPERATIONS]
-        if operation.node  # An election that has not settled is listed too, but without a node.
+        timed_evidence(
+            f"{each.kind} through {each.node} still failed", outage.until_ns, f": {each.error[:MAX_ERROR_CHARS]}"
+        )
+        for each in unserved[:MAX_SHOWN_OPERATIONS]
+        if each.node  # An election that has not settled is listed too, but without a node.
     ]
 
     advice = (

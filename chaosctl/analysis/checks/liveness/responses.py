@@ -6,7 +6,7 @@ n1 answers a write, and syncs it to its disk afterwards        fails `fsync-befo
 """
 
 from chaosctl.analysis.checks.check import Check, Timing
-from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, at_time, event_evidence
+from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, event_evidence, timed_evidence
 from chaosctl.analysis.checks.liveness.ignored_requests import (
     delivered_requests,
     ignored_without_faults,
@@ -38,9 +38,7 @@ class WellFormedResponses(Check):
 
     def judge(self, recording: Recording) -> CheckResult:
         if malformed := events_of(recording, MalformedAnswer):
-            evidence = (
-                Evidence(f"{event.node}: {event.why} {at_time(event.time)}") for event in malformed[:MAX_EXAMPLES]
-            )
+            evidence = (timed_evidence(f"{event.node}: {event.why}", event.time) for event in malformed[:MAX_EXAMPLES])
             return violated(f"{malformed[0].node} sent a malformed response: {malformed[0].why}.", *evidence)
 
         requests = delivered_requests(recording)
@@ -89,4 +87,4 @@ def _find_unusable_output(recording: Recording, node: str) -> CheckResult | None
 
 
 def _line_evidence(problem: Problem) -> Evidence:
-    return Evidence(f"{problem.node} wrote {problem.line} {at_time(problem.time)}")
+    return timed_evidence(f"{problem.node} wrote {problem.line}", problem.time)

@@ -42,6 +42,17 @@ def with_unreplicated(recording: Recording, visibility: Visibility) -> Visibilit
     )
 
 
+def state_of_lost(recording: Recording, visibility: Visibility) -> str:
+    """Return "lost", unless the system has no leader, and each lost write is on just the node that acknowledged it."""
+    if terms_of(recording) or recording.info.membership.fixed_leader or visibility.is_guess or not visibility.lost:
+        return "lost"
+    shown: set[tuple[str, Write]] = set()
+    for read in last_final_reads(visibility.reads):
+        shown |= {(read.call.node, write) for write in _returned_by([read], visibility.lost)}
+    acknowledged = {(write.call.node, write) for write in visibility.lost}
+    return "kept only by the acknowledging node" if shown == acknowledged else "lost"
+
+
 def _only_leader(recording: Recording, finals: list[Read]) -> str | None:
     """Return the node that was the leader after the last final read, if no other node was since the first."""
     if fixed := recording.info.membership.fixed_leader:

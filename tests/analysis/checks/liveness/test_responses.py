@@ -58,17 +58,18 @@ class RequestsToN2(RecordingBuilder):
 def test_a_silent_node_fails_and_is_named():
     result = RequestsToN2().answer_requests(at_ms=0).ignore_requests(at_ms=1000).check("well-formed-responses")
     assert result.result == "fail"
-    assert (
-        result.why
-        == 'n2 never responded to 3 requests, although no fault explains it. The first was "write" at 1.000 s.'
-    )
+    assert result.claim.startswith("n2 never responded to 3 requests")
+
+
+def test_a_kind_of_request_that_never_got_a_response_is_named():
+    assert "any write request" in RequestsToN2().ignore_requests(at_ms=1000).check("well-formed-responses").claim
 
 
 def test_evidence_says_when_a_delayed_request_was_read():
     run = RequestsToN2().answer_requests(at_ms=0)
     run.log_message(1000, delay_ms=400, process="c99", dest="n2", type="write", msg_id=1)
     result = run.ignore_requests(at_ms=2000).check("well-formed-responses")
-    assert result.evidence[0].text == "n2 received a write at 1.400 s"
+    assert result.evidence[0].time_ns == 1400 * MS
 
 
 def test_later_answers_do_not_excuse_ignored_requests():
