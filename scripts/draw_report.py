@@ -22,10 +22,10 @@ from chaosctl.experiment import library
 from chaosctl.recording.files.run_lookup import find_runs
 from chaosctl.recording.files.stored_run import read_run
 from chaosctl.reports.html import page
-from chaosctl.runner.causes import prove_causes
 from chaosctl.runner.planning import load_plan
 from chaosctl.runner.result import RunResult
 from chaosctl.runner.run import run_in_simulation
+from chaosctl.search.repeats.causes import prove_causes
 
 if TYPE_CHECKING:
     from selenium.webdriver import Chrome

@@ -8,8 +8,10 @@ import shutil
 import signal
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from dataclasses import dataclass
+from types import FrameType
 
 from chaosctl.support import progress
 
@@ -60,13 +62,29 @@ class ProgressLine:
 @contextmanager
 def interruptible() -> Iterator[None]:
     """Let SIGINT and SIGTERM raise KeyboardInterrupt, so that a command can still report its partial results."""
-    numbers = signal.SIGINT, signal.SIGTERM
-    previous_handlers = {number: signal.signal(number, signal.default_int_handler) for number in numbers}
-    try:
+    with _handling_stop_signals(signal.default_int_handler):
         yield
-    finally:
-        for number, handler in previous_handlers.items():
-            signal.signal(number, handler)
+
+
+@dataclass
+class HeldInterrupt:
+    """Tells the caller of `holding_interrupt` whether it should stop after the block."""
+
+    has_arrived: bool = False
+
+
+@contextmanager
+def holding_interrupt() -> Iterator[HeldInterrupt]:
+    """Let the block finish in spite of one SIGINT or SIGTERM, and only note it. A second raises KeyboardInterrupt."""
+    held = HeldInterrupt()
+
+    def hold(_number: int, _frame: object) -> None:
+        if held.has_arrived:
+            raise KeyboardInterrupt
+        held.has_arrived = True
+
+    with _handling_stop_signals(hold):
+        yield held
 
 
 @contextmanager
@@ -85,6 +103,16 @@ def showing_progress() -> Iterator[None]:
     """Show the steps of simulating, checking and reporting a run. Each step erases its line when it ends."""
     with progress.reported_to(ProgressLine().draw if sys.stderr.isatty() else _StepLog().show):
         yield
+
+
+@contextmanager
+def _handling_stop_signals(handler: Callable[[int, FrameType | None], object]) -> Iterator[None]:
+    previous_handlers = {number: signal.signal(number, handler) for number in (signal.SIGINT, signal.SIGTERM)}
+    try:
+        yield
+    finally:
+        for number, previous in previous_handlers.items():
+            signal.signal(number, previous)
 
 
 class _StepLog:

@@ -35,6 +35,14 @@ def reported_to(display: Display) -> Iterator[None]:
 
 
 @contextmanager
+def headed_by(heading: str) -> Iterator[None]:
+    """Show `heading` before the text of every step in the block."""
+    display = _displays[-1]
+    with reported_to(lambda text: display(f"{heading}  {text}" if text else "")):
+        yield
+
+
+@contextmanager
 def step(text: str) -> Iterator[None]:
     """Show a text such as "Checking linearizable" during the block, which must not print. Steps may be nested."""
     token = _step.set(text)

@@ -14,7 +14,7 @@ from chaosctl.recording.files import folder
 from chaosctl.recording.files.recorder import Recorder
 from chaosctl.recording.files.stored_run import StoredRun, read_run
 from chaosctl.recording.recording import flatten_info
-from chaosctl.runner.causes import prove_causes
+from chaosctl.search.repeats.causes import prove_causes
 from tests.conftest import plan_of, text_of
 from tests.logs import renew_digests
 

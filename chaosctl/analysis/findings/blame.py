@@ -1,8 +1,8 @@
 """Decides which faults have caused a failure, which may have, and which only came before it. Reports only word that.
 
 Time proves no cause: a crash may hit a transfer that a bug would have lost anyway. So a cause is a fault without which
-the failure does not happen, and the *control runs* of a simulation show that (`runner/causes.py`). A pattern that has
-none, because it ran in real time or had many faults, has only suspects.
+the failure does not happen, and the *control runs* of a simulation show that (`search/repeats/causes.py`). A pattern
+that has none, because it ran in real time, was long or had many faults, has only suspects.
 
 A real program cannot be repeated exactly. There, each *case* of damage happened between the last sign that all was
 well and the first sign that it was not. A fault that was active in that time has *met* the case, and is its cause if no

@@ -16,10 +16,10 @@ from chaosctl.experiment.toml.dump import as_written, dump
 from chaosctl.experiment.values import toml_text
 from chaosctl.recording.files.folder import SCHEMA_VERSION, safe_join, write_text
 from chaosctl.recording.files.search_documents import Confirmation, RunSize, ShrinkDocument
-from chaosctl.runner.causes import prove_causes
 from chaosctl.runner.plan import make_plan
 from chaosctl.runner.run import run_in_simulation
 from chaosctl.runner.subjects import subject_of
+from chaosctl.search.repeats.causes import prove_causes
 from chaosctl.search.shrink.changes import changed_values, removed_entries
 from chaosctl.search.shrink.minimize_simulation import minimize
 from chaosctl.search.shrink.real_system import shrink_real_system

@@ -2,8 +2,6 @@
 
 import json
 import tomllib
-from pathlib import Path
-from unittest.mock import Mock
 
 import pytest
 from typer.testing import CliRunner
@@ -14,7 +12,7 @@ from chaosctl.experiment.values import toml_text
 from chaosctl.recording.files.stored_run import read_run
 from chaosctl.reports.details.anomalies import failed_checks
 from chaosctl.reports.screen.of_run import screen_of
-from chaosctl.support.errors import BadInput, ExitCode
+from chaosctl.support.errors import BadInput
 from tests.conftest import EXPERIMENTS, first_of_each_pattern, text_of
 
 FILES = {name: tomllib.loads(text_of(name)) for name in EXPERIMENTS}
@@ -130,11 +128,3 @@ def test_run_saves_its_control_runs_and_an_edit_of_them_is_noticed(tmp_path):
     (folder / "controls.json").write_text(json.dumps([]))
     with pytest.raises(BadInput, match=r"controls\.json"):
         read_run(folder)
-
-
-def test_ctrl_c_during_a_control_run_keeps_the_failure_without_a_cause(monkeypatch):
-    monkeypatch.setattr("chaosctl.runner.causes.simulate_once", Mock(side_effect=KeyboardInterrupt))
-    result = CliRunner().invoke(app, ["run", "--simulate", "outbox/not-idempotent"])
-    assert result.exit_code == ExitCode.INTERRUPTED
-    run = read_run(Path("results/outbox-not-idempotent/latest").resolve())
-    assert (run.verdict.verdict, blame_of(run).causes) == ("fail", ())

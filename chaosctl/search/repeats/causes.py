@@ -5,15 +5,17 @@ at a time. These *control runs* stay in memory. Only their results are saved, in
 still a function of the run's folder (`analysis/findings/blame.py`).
 """
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
+from msgspec import structs
+
 from chaosctl.analysis.metrics import measure
 from chaosctl.analysis.verdict.thresholds import judge_thresholds
 from chaosctl.experiment.fault_table import FaultTable, fault_names
-from chaosctl.experiment.model import Threshold
+from chaosctl.experiment.model import Experiment, Threshold
 from chaosctl.experiment.values import Range
 from chaosctl.faults.row import FaultRow
 from chaosctl.recording.files.digests import writing
@@ -24,8 +26,9 @@ from chaosctl.recording.files.verdict_document import ControlRun, Verdict, Verdi
 from chaosctl.recording.recording import Recording
 from chaosctl.runner.plan import Plan, make_plan
 from chaosctl.runner.search_runs import simulate_once
+from chaosctl.search.pool.local import JobFailure
+from chaosctl.search.repeats.budget import RepeatBudget, repeat
 from chaosctl.support import progress
-from chaosctl.support.errors import ChaosctlError
 from chaosctl.support.units import NS_PER_S
 
 MAX_FAULTS = 6
@@ -35,7 +38,8 @@ MAX_FAULTS = 6
 def prove_causes(plan: Plan, folder: Path) -> None:
     """Make the control runs of the simulation of `plan` that is recorded in `folder`, and save their results there.
 
-    Do nothing if the run has not failed, or has no faults or too many. After a KeyboardInterrupt, nothing is saved.
+    Do nothing if the run has not failed, has no faults or too many, or is too long for the budget. After a
+    KeyboardInterrupt, nothing is saved.
     """
     verdict, _metrics = read_results(folder)
     if verdict is None or verdict.verdict != Verdict.FAIL:
@@ -45,44 +49,69 @@ def prove_causes(plan: Plan, folder: Path) -> None:
     if not 0 < len(names) <= MAX_FAULTS:
         return
 
+    budget = RepeatBudget.of_run(folder)
+    all_names = tuple(fault_names(plan.experiment.faults))
     with progress.step("Finding the cause"):
-        controls = list(_control_runs(plan, verdict, rows, names))
+        controls = _control_runs(plan, verdict, rows, [all_names], budget)
+        if not controls:
+            return
+        [without_any] = controls
+        results = {*without_any.checks.values(), without_any.threshold} - {None}
+        if len(all_names) > 1 and results != {Verdict.FAIL}:
+            controls += _control_runs(plan, verdict, rows, [(name,) for name in names], budget)
     with writing(folder, CONTROLS_FILE):
         write_json(folder / CONTROLS_FILE, controls)
 
 
 def _control_runs(
-    plan: Plan, verdict: VerdictDocument, rows: list[FaultRow], names: Sequence[str]
-) -> Iterator[ControlRun]:
-    """Yield the run without any fault, and then those without one of `names`, if they can tell more."""
-    all_names = fault_names(plan.experiment.faults)
-    without_any = _control_run(plan, verdict, rows, all_names)
-    yield without_any
-    results = {*without_any.checks.values(), without_any.threshold} - {None}
-    if len(all_names) > 1 and results != {Verdict.FAIL}:
-        for name in names:
-            yield _control_run(plan, verdict, rows, [name])
+    plan: Plan,
+    verdict: VerdictDocument,
+    rows: list[FaultRow],
+    omissions: Sequence[tuple[str, ...]],
+    budget: RepeatBudget,
+) -> list[ControlRun]:
+    """Return a control run without each of these groups of faults, or none if the budget does not cover all.
+
+    A part would mislead: beside a proven cause, a report says of every other fault that it only came first.
+    """
+    if not budget.try_to_spend(len(omissions)):
+        return []
+    results = list(
+        repeat(partial(_control_run, plan.seed, verdict, rows), plan.experiment, omissions, budget.rows_per_run)
+    )
+    controls = []
+    for without, result in zip(omissions, results, strict=True):
+        if isinstance(result, JobFailure):  # Such as a bug in the user's code that only this run meets.
+            controls.append(_without_results(plan.experiment, without, rows))
+        else:
+            controls.append(result)
+    return controls
 
 
-def _control_run(plan: Plan, verdict: VerdictDocument, rows: list[FaultRow], without: Sequence[str]) -> ControlRun:
-    """Simulate a plan without some faults, and judge what has failed with them. `rows` are those of the failed run."""
-    failed = [name for name, check in verdict.checks.items() if check.result == Verdict.FAIL]
-    experiment = plan.experiment.with_timed_faults(_remaining_faults(plan.experiment.faults, without, rows))
-    control = partial(ControlRun, without=tuple(without), is_fault_free=not experiment.faults)
-    try:
-        run = simulate_once(make_plan(experiment, plan.seed))
-    except ChaosctlError:  # Such as a bug in the user's code that only this run meets. It must not hide the verdict.
-        return control()
+def _control_run(
+    seed: int, verdict: VerdictDocument, rows: list[FaultRow], original: Experiment, without: tuple[str, ...]
+) -> ControlRun:
+    """Simulate a run without some faults, and judge what has failed with them. `rows` are those of the failed run."""
+    control = _without_results(original, without, rows)
+    experiment = original.with_timed_faults(_remaining_faults(original.faults, without, rows))
+    run = simulate_once(make_plan(experiment, seed))
     if not run.recording.complete:
-        return control()
+        return control
 
+    failed = [name for name, check in verdict.checks.items() if check.result == Verdict.FAIL]
     if not failed:
         results = [threshold.result for threshold in verdict.thresholds]
         missed = experiment.expect.thresholds[results.index(Verdict.FAIL)]
-        return control(threshold=_judge(missed, run.recording, rows, experiment.workload.regions))
+        return structs.replace(control, threshold=_judge(missed, run.recording, rows, experiment.workload.regions))
     # A check that does not apply to the control run, such as one about failovers, has not found the failure.
     checks = run.verdict.checks
-    return control(checks={name: checks[name].result if name in checks else Verdict.PASS for name in failed})
+    return structs.replace(
+        control, checks={name: checks[name].result if name in checks else Verdict.PASS for name in failed}
+    )
+
+
+def _without_results(original: Experiment, without: tuple[str, ...], rows: list[FaultRow]) -> ControlRun:
+    return ControlRun(without=without, is_fault_free=not _remaining_faults(original.faults, without, rows))
 
 
 def _remaining_faults(faults: Sequence[FaultTable], without: Collection[str], rows: list[FaultRow]) -> list[FaultTable]:
