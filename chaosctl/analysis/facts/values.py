@@ -30,6 +30,11 @@ def hashable(value: Any) -> Any:
     return value
 
 
+def is_same(one: Any, other: Any) -> bool:
+    """Return whether two values from JSON have the same `hashable`. Equal text shows that much faster."""
+    return msgspec.json.encode(one) == msgspec.json.encode(other) or hashable(one) == hashable(other)
+
+
 def hashable_set(values: list[Any]) -> set[Hashable]:
     """Return the set of these values, each made `hashable`."""
     types = set(map(type, values))

@@ -41,7 +41,7 @@ from chaosctl.recording.event_types.transactions import (
     Presumed,
     StepRefused,
 )
-from chaosctl.recording.events import events_of
+from chaosctl.recording.events import EventName, event_rows, events_of
 from chaosctl.recording.files.measurements import MeasuredValue
 from chaosctl.support.units import NS_PER_S
 
@@ -162,11 +162,12 @@ class DeduplicatedMessages(Metric):
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return a count per phase; nothing without transactions."""
-        committed = {(event.node, event.fields.get("gid")) for event in observed.events("committed")}
         duplicates = list(observed.events("absorbed", "commit_ignored"))
-        for event in observed.events("nothing_prepared"):
-            if (event.node, event.fields.get("gid")) in committed:  # Else the node has aborted, and repeats nothing.
-                duplicates.append(event)
+        if unprepared := observed.events("nothing_prepared"):
+            commits = event_rows(observed.recording, [EventName("committed")])
+            committed = {(event.node, event.fields.get("gid")) for event in commits}
+            # A node that has not committed has aborted, and repeats nothing.
+            duplicates += [event for event in unprepared if (event.node, event.fields.get("gid")) in committed]
         # Every delivery is a sample: the duplicates, the first prepare of a transaction, and each stored message.
         deliveries = len(duplicates) + len(observed.events("prepared", "message_stored"))
         return counts_by_phase(observed, [event.time for event in duplicates], samples=deliveries)
