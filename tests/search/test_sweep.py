@@ -11,13 +11,15 @@ import pytest
 from chaosctl.experiment.load import load
 from chaosctl.reports.searches.sweep_screen import sweep_screen
 from chaosctl.runner.catalogue import catalogue
+from chaosctl.runner.run import run_in_simulation
+from chaosctl.runner.search_runs import simulate_and_measure
 from chaosctl.search.pool.local import JobFailure
 from chaosctl.search.seed_job import RUN_ERROR_VERDICT, SeedResult
 from chaosctl.search.sweep import Sweep, SweepOptions
 from chaosctl.search.sweep.document import as_document
 from chaosctl.search.sweep.runner import keep_failures, sweep
 from chaosctl.support.errors import ExitCode, RunError
-from tests.conftest import text_of
+from tests.conftest import plan_of, text_of
 from tests.search.inline_pool import InlinePool
 
 
@@ -303,3 +305,18 @@ def test_a_quantile_that_an_unended_outage_may_raise_is_a_lower_bound(passing_ex
     document = as_document(Sweep(passing_experiment, SweepOptions(), results), {})
     [row] = sweep_screen(document, Path("results"), show_all=True).table.rows
     assert row == ["recovery-after-fault", "1.00 s", "1.00 s", "3.00 s", "≥ 5.00 s", "≥ 5.00 s"]
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("pattern", ["raft", "two-phase-commit"])
+def test_a_seed_keeps_no_messages_between_nodes_and_still_has_the_results_of_its_run(pattern):
+    text = f"""
+        duration = "1500ms"
+        system = {{ pattern = "{pattern}" }}
+        faults = [{{ kind = "crash", target = "n2", at = "1s", duration = "200ms" }}]
+    """
+    whole = run_in_simulation(plan_of(text, 1), None)
+    lean = simulate_and_measure(plan_of(text, 1))
+    assert (lean.verdict, lean.metrics.as_json()) == (whole.verdict, whole.metrics.as_json())
+    nodes = set(lean.recording.info.nodes)
+    assert not any({row.process, row.dest} <= nodes for row in lean.recording.client_messages())
