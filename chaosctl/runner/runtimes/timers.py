@@ -11,6 +11,7 @@ import itertools
 import math
 import time
 from collections.abc import Callable
+from functools import partial
 from typing import NamedTuple
 
 import trio
@@ -30,14 +31,12 @@ class Timers:
     def __init__(self, slowdown: float = 1.0) -> None:
         self.origin_ns = time.monotonic_ns()
         self._slowdown = slowdown
+        self.now_ns = partial(run_time_ns, self.origin_ns, slowdown)  # A method would add a call to every message.
         self.delays = DelayMonitor(slowdown, self.now_ns)
         self._heap: list[_HeapEntry] = []
         self._sequence_numbers = itertools.count()
         # Set while `run` sleeps. `call_at` moves its deadline to wake `run` earlier.
         self._sleep_scope: trio.CancelScope | None = None
-
-    def now_ns(self) -> int:
-        return run_time_ns(self.origin_ns, self._slowdown)
 
     def call_at(self, time_ns: int, action: Callable[[], object]) -> ScheduledAction:
         """Schedule an action for `run` to call. Simultaneous actions run in the order of the calls."""

@@ -20,11 +20,11 @@ import struct
 import threading
 import time
 from base64 import b64encode
-from collections import Counter, defaultdict
+from collections import defaultdict
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager, nullcontext
+from contextlib import contextmanager
 from email.message import Message
-from functools import cached_property
+from functools import cached_property, lru_cache
 from http.client import HTTP_PORT, HTTPS_PORT
 from http.cookiejar import CookieJar, DefaultCookiePolicy
 from io import BytesIO
@@ -64,7 +64,7 @@ class HttpClient:
         self._lock = threading.Lock()
         self._idle: dict[str, list[_Connection]] = defaultdict(list)
         # By origin: how many new connections are still waiting for their first answer after MAX_FIRST_ANSWER_MS.
-        self._unserved_connections: Counter[str] = Counter()
+        self._unserved_connections: dict[str, int] = defaultdict(int)
 
     def send(self, method: str, url: str, headers: Mapping[str, str], body: bytes | None = None) -> Response:
         """Send one request, and return the response.
@@ -72,18 +72,10 @@ class HttpClient:
         Raises Rejected if nothing was sent, so that the request certainly had no effect. Raises Indeterminate if no
         complete response came, so that it may have had one.
         """
-        parts = urlsplit(url)
-        origin = f"{parts.scheme}://{parts.netloc}"
-        target = url[len(origin) :] or "/"
-        credentials, _, host = parts.netloc.rpartition("@")
-        all_headers = {"Host": host, "User-Agent": "chaosctl", "Accept-Encoding": "gzip"}
-        if credentials:
-            all_headers["Authorization"] = _basic_authorization(credentials)
-        if self._cookies:
-            all_headers.update(self._cookies.header_for(url))
-        all_headers.update(headers)
+        origin, target, url_headers = _split_url(url)
+        cookie_header = self._cookies.header_for(url) if self._cookies else {}
         try:
-            request = encode_request(method, target, all_headers, body)
+            request = encode_request(method, target, {**url_headers, **cookie_header, **headers}, body)
         except ValueError as error:
             raise Rejected(f"{method} {url}: {error}") from error
 
@@ -115,8 +107,10 @@ class HttpClient:
         IN_FLIGHT.saw_sent(sent)
         status = None
         try:
-            may_be_held_up = is_new and not connection.is_readable(within_ms=MAX_FIRST_ANSWER_MS)
-            with self._without_idle_connections(origin) if may_be_held_up else nullcontext():
+            if is_new and not connection.is_readable(within_ms=MAX_FIRST_ANSWER_MS):
+                with self._without_idle_connections(origin):
+                    response = connection.receive(method)
+            else:
                 response = connection.receive(method)
             status = response.status
         finally:
@@ -174,6 +168,18 @@ class HttpClient:
         finally:
             with self._lock:
                 self._unserved_connections[origin] -= 1
+
+
+@lru_cache(maxsize=256)  # Most requests have the URL of a recent one.
+def _split_url(url: str) -> tuple[str, str, Mapping[str, str]]:
+    """Return the origin of a URL, its path with the query, and the headers of any request to it."""
+    parts = urlsplit(url)
+    origin = f"{parts.scheme}://{parts.netloc}"
+    credentials, _, host = parts.netloc.rpartition("@")
+    headers = {"Host": host, "User-Agent": "chaosctl", "Accept-Encoding": "gzip"}
+    if credentials:
+        headers["Authorization"] = _basic_authorization(credentials)
+    return origin, url[len(origin) :] or "/", headers
 
 
 def _basic_authorization(credentials: str) -> str:

@@ -119,15 +119,8 @@ def encode_request(method: str, target: str, headers: Mapping[str, str], body: b
 
     Raises ValueError for a character that HTTP does not allow, such as a line break.
     """
-    target = _as_ascii(target, "utf-8")
-    if not _VALID_TARGET.fullmatch(target):
-        raise ValueError("the path has a character that must be percent-encoded")
-    lines = {name.lower(): _header_line(name, value) for name, value in headers.items()}
     content = body or b""
-    if content or method in METHODS_WITH_BODY:
-        lines["content-length"] = f"Content-Length: {len(content)}"
-    head = "\r\n".join([f"{method} {target} HTTP/1.1", *lines.values()])
-    return head.encode("latin-1") + b"\r\n\r\n" + content
+    return _encode_head(method, target, tuple(headers.items()), len(content)) + content
 
 
 class ResponseReader:
@@ -193,8 +186,10 @@ class ResponseReader:
             self._parser.feed_data(_normalize_head(bytes(self._head[: end.end()])))
             del self._head[: end.end()]
             searched = 0
-        is_other_protocol = not b"HTTP/".startswith(self._head[:5])  # It may never send an empty line.
-        if self._status is not None or is_other_protocol:
+        if not self._head:
+            return
+        # Another protocol may never send an empty line.
+        if self._status is not None or not b"HTTP/".startswith(self._head[:5]):
             self._parser.feed_data(bytes(self._head))
             self._head.clear()
 
@@ -250,7 +245,19 @@ class ResponseReader:
         self.on_message_complete()
 
 
-@lru_cache(maxsize=256)  # Most headers are the same in every request.
+@lru_cache(maxsize=256)  # Most requests have the path, the headers and the length of a recent one.
+def _encode_head(method: str, target: str, headers: tuple[tuple[str, str], ...], content_length: int) -> bytes:
+    target = _as_ascii(target, "utf-8")
+    if not _VALID_TARGET.fullmatch(target):
+        raise ValueError("the path has a character that must be percent-encoded")
+    lines = {name.lower(): _header_line(name, value) for name, value in headers}
+    if content_length or method in METHODS_WITH_BODY:
+        lines["content-length"] = f"Content-Length: {content_length}"
+    head = "\r\n".join([f"{method} {target} HTTP/1.1", *lines.values()])
+    return head.encode("latin-1") + b"\r\n\r\n"
+
+
+@lru_cache(maxsize=256)  # Even with a new path or ID, most headers are the same in every request.
 def _header_line(name: str, value: str) -> str:
     line = f"{name}: {value}"
     if not _VALID_HEADER_LINE.fullmatch(line):
@@ -268,7 +275,8 @@ def _normalize_head(head: bytes) -> bytes:
 
     Lengths that differ stay an error, because nobody knows where such a body ends.
     """
-    head = b" ".join(part.removesuffix(b"\r") for part in _FOLD.split(head))
+    if _FOLD.search(head):
+        head = b" ".join(part.removesuffix(b"\r") for part in _FOLD.split(head))
     lengths = b",".join(_CONTENT_LENGTH.findall(head)).split(b",")
     if len(lengths) > 1 and len(set(map(bytes.strip, lengths))) == 1:
         status_line, _, headers = _CONTENT_LENGTH.sub(b"", head).partition(b"\n")

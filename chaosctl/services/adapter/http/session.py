@@ -24,7 +24,7 @@ from chaosctl.services.adapter.http.exchange import Exchange, RequestMismatch
 from chaosctl.services.adapter.http.json_paths import ABSENT, parse_body, suggest_path
 from chaosctl.services.adapter.http.messages import RelayedRequest, Response
 from chaosctl.services.adapter.http.options import HttpOptions, NodeAddress, RequestTemplate
-from chaosctl.services.adapter.http.redirects import Redirects, Target, stop_at_secret
+from chaosctl.services.adapter.http.redirects import Redirects, stop_at_secret
 from chaosctl.services.adapter.http.statuses import FORM_REDIRECT_STATUSES, REDIRECT_STATUSES
 from chaosctl.services.adapter.notices import NOTICES
 from chaosctl.services.adapter.stopwatch import STOPWATCH
@@ -207,17 +207,18 @@ class HttpSession:
         headers |= self._headers(request.headers, values)
 
         response = client.send(request.method, url, headers, body)
-        target = Target(url, url, self._address.node)
+        node = self._address.node
         for _ in range(max_redirects):
             if response.status not in REDIRECT_STATUSES or response.location is None:
                 break
-            target = self._redirects.target_of(target.url, response.location)
+            target = self._redirects.target_of(url, response.location)
+            url, node = target.url, target.node
             if target.node:
                 response = client.send(request.method, target.route, {"Host": target.host} | headers, body)
             else:
                 response = self._send_outside(client.timeout_s, request.method, target.url, headers, body)
         if not response.has_length:
-            response = msgspec.structs.replace(response, node=target.node)
+            response = msgspec.structs.replace(response, node=node)
 
         # Forget only the token that this request used. Another thread may have logged in again meanwhile.
         if response.status == HTTPStatus.UNAUTHORIZED and values.get("token") == self._token:

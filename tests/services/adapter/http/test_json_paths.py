@@ -9,6 +9,7 @@ from chaosctl.services.adapter.http.json_paths import (
     elements_at,
     ids_or_count_at,
     list_at,
+    parse_body,
     suggest_path,
     value_at,
 )
@@ -67,3 +68,24 @@ def test_a_list_has_all_matches_however_many_there_are(count):
 @pytest.mark.parametrize(("versions", "value"), [([5], 5), ([5, 5], 5), ([5, 6], ABSENT), ([], ABSENT)])
 def test_matches_are_one_value_only_if_they_are_equal(versions, value):
     assert value_at({"versions": versions}, "$.versions[*]") == value
+
+
+@pytest.mark.parametrize(
+    "body",
+    [
+        b'{"a": 1, "b": [0.1, -0.0, 1e2, null, true], "a": 2}',
+        b"123456789012345678901234567890",
+        b"-9223372036854775809",
+        b"[NaN, -Infinity, 1e999]",
+        b'"\\ud800"',
+        '\ufeff{"a": 1}'.encode(),
+        '{"a": 1}'.encode("utf-16"),
+    ],
+)
+def test_a_body_is_read_as_the_standard_library_reads_it(body):
+    assert repr(parse_body(body)) == repr(json.loads(body))
+
+
+@pytest.mark.parametrize("body", [b"007", b"1 2", b'"\xff"', b"[" * 100_000], ids=["zeros", "two", "bytes", "deep"])
+def test_a_body_that_is_no_json_is_a_text(body):
+    assert parse_body(body) == body.decode(errors="replace")
