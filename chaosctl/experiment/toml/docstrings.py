@@ -5,7 +5,8 @@ Python discards the string below an attribute, so we parse the source of the cla
 
 import ast
 import inspect
-import textwrap
+import sys
+from collections.abc import Iterator
 from functools import cache
 from itertools import pairwise
 
@@ -34,12 +35,13 @@ def _inherited_docstrings(model: type, root: type) -> dict[str, str]:
     return docstrings
 
 
-@cache  # To find a class, `inspect` parses its whole module. Many tables have the same ancestors.
+@cache  # Many tables have the same ancestors.
 def _attribute_docstrings(model: type) -> dict[str, str]:
     """Return the string below each annotated attribute in the body of one class."""
-    source = textwrap.dedent(inspect.getsource(model))
-    (definition,) = ast.parse(source).body
-    assert isinstance(definition, ast.ClassDef)
+    source = inspect.getsource(sys.modules[model.__module__])
+    definition = _classes_in(source).get(model.__qualname__)
+    if definition is None:  # A function has built the class, as `msgspec.defstruct` does.
+        return {}
 
     docstrings = {}
     for statement, next_statement in pairwise(definition.body):
@@ -47,3 +49,23 @@ def _attribute_docstrings(model: type) -> dict[str, str]:
             case ast.AnnAssign(target=ast.Name(id=name)), ast.Expr(value=ast.Constant(value=str(text))):
                 docstrings[name] = inspect.cleandoc(text)
     return docstrings
+
+
+@cache
+def _classes_in(source: str) -> dict[str, ast.ClassDef]:
+    """Return the classes of a module by their qualified names.
+
+    `inspect.getsource` finds a class too, but for each one it parses the module again, and visits every expression.
+    """
+    return dict(_classes_below(ast.parse(source), prefix=""))
+
+
+def _classes_below(parent: ast.AST, prefix: str) -> Iterator[tuple[str, ast.ClassDef]]:
+    for child in ast.iter_child_nodes(parent):
+        if isinstance(child, ast.ClassDef):
+            yield prefix + child.name, child
+            yield from _classes_below(child, f"{prefix}{child.name}.")
+        elif isinstance(child, ast.FunctionDef | ast.AsyncFunctionDef):
+            yield from _classes_below(child, f"{prefix}{child.name}.<locals>.")
+        elif not isinstance(child, ast.expr):
+            yield from _classes_below(child, prefix)
