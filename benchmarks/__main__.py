@@ -1,4 +1,4 @@
-"""`python -m benchmarks`: run the scripts, and write their rows to the table in results.md."""
+"""`python -m benchmarks`: run the scripts, and write their rows to docs/performance.md."""
 
 import importlib
 from pathlib import Path
@@ -7,9 +7,9 @@ from typing import Annotated
 import typer
 
 from benchmarks.rows import Size
-from benchmarks.table import SCRIPTS, format_heading, format_row, replace_rows
+from benchmarks.table import SCRIPTS, format_heading, format_row, replace_section
 
-PAGE = Path(__file__).with_name("results.md")
+PAGE = Path(__file__).parents[1] / "docs" / "performance.md"
 
 app = typer.Typer(add_completion=False, pretty_exceptions_enable=False)
 
@@ -19,7 +19,7 @@ def main(
     scripts: Annotated[list[str] | None, typer.Argument(help="Default: all")] = None,
     size: Annotated[Size, typer.Option(help="Results of the size tiny are only printed.")] = Size.NORMAL,
 ) -> None:
-    """Run benchmarks, and replace their rows in benchmarks/results.md.
+    """Run benchmarks, and replace their rows in docs/performance.md.
 
     A missed goal is a result. Only a script that crashes makes this command fail.
     """
@@ -29,14 +29,14 @@ def main(
     for name in sorted(scripts or SCRIPTS, key=SCRIPTS.index):
         lines = _run(name, size)
         if size is not Size.TINY:
-            PAGE.write_text(replace_rows(PAGE.read_text("utf-8"), name, lines), "utf-8")
+            PAGE.write_text(replace_section(PAGE.read_text("utf-8"), name, lines), "utf-8")
 
 
 def _run(name: str, size: Size) -> list[str]:
-    """Run a script and return its lines of the table. Each is printed as soon as it is measured."""
+    """Run a script and return its lines of the page. Each is printed as soon as it is measured."""
     script = importlib.import_module(f"benchmarks.{name}")
     assert script.__doc__, "a script begins with its question"
-    lines = [format_heading(name, question=script.__doc__.splitlines()[0])]
+    lines = [format_heading(name, question=script.__doc__.splitlines()[0], size=size)]
     typer.echo(lines[0])
     for row in script.measure(size):
         lines.append(format_row(row))

@@ -2,11 +2,8 @@
 
 Both get the same faults, clients and links, and the pattern gets the settings of etcd 3.4. Each value is the median of
 five runs. etcd's side runs in real time, so it needs a quiet machine.
-
-The script also writes its results to the table in docs/results.md.
 """
 
-import re
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
@@ -47,9 +44,6 @@ retry_interval = "7s"  # A follower of etcd forwards a request only once, even i
 """
 
 RUNS = 5
-
-PAGE = Path(__file__).parents[1] / "docs" / "results.md"
-TABLE = re.compile(r"(?<=^<!-- etcd -->\n)(?:\|.*\n)*(?=<!-- end -->$)", re.MULTILINE)
 
 
 class Quantity(NamedTuple):
@@ -96,7 +90,6 @@ def measure(size: Size) -> Iterator[Row]:
         yield Row("raft against etcd", None, note=why_not)
         return
 
-    table = ["| fault | measurement | etcd | raft, simulated | close enough? |", "| --- | --- | ---: | ---: | --- |"]
     for name, (fault, quantities) in FAULTS.items():
         real = [_run_etcd(fault, seed) for seed in range(RUNS)]
         simulated = [simulate(EXPERIMENT.format(fault=fault, system=RAFT), seed=seed) for seed in range(RUNS)]
@@ -105,11 +98,7 @@ def measure(size: Size) -> Iterator[Row]:
             expected, value, unit = median(real_values), median(simulated_values), quantity.unit
             margin = quantity.margin(expected)
             note = f"etcd: {_spread(real_values, unit)}; raft: {_spread(simulated_values, unit)}"
-            row = Row(f"{name}: {quantity.label}", value, unit, expected - margin, expected + margin, note)
-            verdict = "yes" if row.result == "met" else "**no**"
-            table.append(f"| {name} | {quantity.label} | {expected:.3g} {unit} | {value:.3g} {unit} | {verdict} |")
-            yield row
-    PAGE.write_text(TABLE.sub("".join(f"{line}\n" for line in table), PAGE.read_text("utf-8")), "utf-8")
+            yield Row(f"{name}: {quantity.label}", value, unit, expected - margin, expected + margin, note)
 
 
 def _run_etcd(fault: str, seed: int) -> RunResult:

@@ -65,7 +65,7 @@ class Report(NamedTuple):
 
 
 def measure(size: Size) -> Iterator[Row]:
-    with _server() as url:
+    with server() as url:
         steady, full = Load(url, DURATIONS[size], RATE), Load(url, DURATIONS[size])
         if shutil.which("k6"):
             yield _latency(steady, ROUNDS[size])
@@ -117,9 +117,9 @@ def _k6_version() -> str:
 
 
 @contextmanager
-def _server() -> Iterator[str]:
+def server() -> Iterator[str]:
     """Run the server, and yield its URL."""
     command = [sys.executable, str(Path(__file__).with_name("http_server.py"))]
-    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as server:
-        assert server.stdout is not None
-        yield f"http://127.0.0.1:{int(server.stdout.readline())}"
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
+        assert process.stdout is not None
+        yield f"http://127.0.0.1:{int(process.stdout.readline())}"

@@ -11,7 +11,7 @@ class Size(StrEnum):
     TINY = "tiny"
     """Shows that the script works, in about two seconds of CPU. The numbers mean nothing."""
     NORMAL = "normal"
-    """All scripts together take minutes."""
+    """Each script takes minutes at most."""
     LONG = "long"
     """Longer runs and more samples, where a script has use for them."""
 

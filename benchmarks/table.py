@@ -1,4 +1,4 @@
-"""The Markdown table in results.md, with a heading and rows for each script, and its summary at the top."""
+"""The page docs/performance.md: a summary, and then a section with a table for each script."""
 
 import math
 import os
@@ -8,9 +8,10 @@ from collections.abc import Sequence
 from datetime import UTC, datetime
 from pathlib import Path
 
-from benchmarks.rows import Row
+from benchmarks.rows import Row, Size
 
 SCRIPTS = (
+    "commands",
     "application",
     "compose",
     "search_time",
@@ -48,28 +49,35 @@ SUMMARY = {
 }
 """What users ask for, each with its script and the beginning of its row."""
 
-SUMMARY_TABLE = re.compile(r"(\| Question \|.*\n\|---.*\n)(?:\|.*\n)*")
-HEADER = "| Measurement | Value | Goal | Result | Details |\n|---|---:|---|---|---|\n"
-HEADING = re.compile(r"\| \*\*\[(?P<script>\w+)\]")
+INTRODUCTION = """\
+# Performance
+
+How long does chaosctl take, and how close are its simulations to papers and to real systems? Each section has the
+latest figures of one benchmark, with the command, the date and the machine that gave them.
+
+`make bench` writes this page, so do not edit it. The [benchmarks](../benchmarks/README.md) say how to run them, and
+their [known limits](../benchmarks/README.md#known-limits) say why some miss their goals.
+"""
+
+HEADER = "| Measurement | Value | Goal | Result | Details |\n|---|---:|---|---|---|"
+SECTION = re.compile(r"^## (?P<script>\w+)\n(?:(?!## ).*\n)*", re.MULTILINE)
 
 
-def replace_rows(page: str, script: str, lines: Sequence[str]) -> str:
-    """Return the page with new lines for one script. The other scripts keep theirs."""
-    introduction, _, table = page.partition(HEADER)
-    sections = _lines_by_script(table) | {script: list(lines)}
-    body = "".join(f"{line}\n" for name in SCRIPTS for line in sections.get(name, ()))
-    summary = "".join(
-        f"| {question} |{line[1:].partition('|')[2]}\n"
-        for question, (name, what) in SUMMARY.items()
-        for line in sections.get(name, ())
-        if line.startswith(f"| {what}")
-    )
-    return SUMMARY_TABLE.sub(lambda table: table[1] + summary, introduction) + HEADER + body
+def replace_section(page: str, script: str, lines: Sequence[str]) -> str:
+    """Return the page with new lines for one script. The other scripts keep theirs, with their date and machine."""
+    sections = {match["script"]: match[0].strip() for match in SECTION.finditer(page)}
+    sections[script] = "\n".join(lines)
+    ordered = [sections[name] for name in SCRIPTS if name in sections]
+    return "\n\n".join([INTRODUCTION.strip(), _summary(sections), *ordered]) + "\n"
 
 
-def format_heading(script: str, question: str) -> str:
-    """Return the line above a script's rows, with today's date and this machine."""
-    return _line(f"**[{script}]({script}.py): {question}**", "", "", "", f"{datetime.now(UTC).date()}, {_machine()}")
+def format_heading(script: str, question: str, size: Size) -> str:
+    """Return the text above a script's rows, with its command, today's date and this machine."""
+    command = f"make bench ONLY={script}"
+    if size is not Size.NORMAL:
+        command += f" SIZE={size}"
+    origin = f"`{command}` on {datetime.now(UTC).date()}: {_machine()}. [Method](../benchmarks/{script}.py)."
+    return "\n\n".join([f"## {script}", question, origin, HEADER])
 
 
 def format_row(row: Row) -> str:
@@ -78,14 +86,15 @@ def format_row(row: Row) -> str:
     return _line(row.what, value, _goal(row), result, row.note)
 
 
-def _lines_by_script(table: str) -> dict[str, list[str]]:
-    sections: dict[str, list[str]] = {}
-    script = ""
-    for line in table.splitlines():
-        if heading := HEADING.match(line):
-            script = heading["script"]
-        sections.setdefault(script, []).append(line)
-    return sections
+def _summary(sections: dict[str, str]) -> str:
+    """Return the rows of `SUMMARY`, each with its question as a link to its section."""
+    lines = [f"## Summary\n\n{HEADER}"]
+    for question, (script, what) in SUMMARY.items():
+        for line in sections.get(script, "").splitlines():
+            if line.startswith(f"| {what}"):
+                _, _, other_cells = line.partition(" | ")
+                lines.append(f"| [{question}](#{script}) | {other_cells}")
+    return "\n".join(lines)
 
 
 def _goal(row: Row) -> str:

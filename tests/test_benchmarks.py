@@ -1,19 +1,20 @@
 """The benchmarks run, and the table says what was measured."""
 
 import math
+import re
 
 import pytest
 from typer.testing import CliRunner
 
 from benchmarks.__main__ import PAGE, app
 from benchmarks.rows import Row
-from benchmarks.table import SUMMARY
+from benchmarks.table import SCRIPTS, SUMMARY, replace_section
 from tests.tiny_benchmarks import assert_tiny_run_works
 
 
 @pytest.fixture(autouse=True)
 def page(tmp_path, monkeypatch):
-    file = tmp_path / "results.md"
+    file = tmp_path / "performance.md"
     file.write_text("Introduction\n")
     monkeypatch.setattr("benchmarks.__main__.PAGE", file)
     return file
@@ -30,7 +31,7 @@ def bench(monkeypatch):
     return run
 
 
-SCRIPTS_THAT_START_PROGRAMS = ("etcd", "crash_points", "http_load", "play", "verify")
+SCRIPTS_THAT_START_PROGRAMS = ("commands", "etcd", "crash_points", "http_load", "play", "verify")
 """Most of the others only call the package, which mypy checks. The tests of applications run those with trials."""
 
 
@@ -63,12 +64,15 @@ def test_result_follows_from_value_and_bounds(bench, page, value, result):
 def test_script_replaces_only_its_own_rows(bench, page):
     bench("staleness", [Row("before", 1)])
     bench("transactions", [Row("other", 2)])
-    expected = page.read_text("utf-8").splitlines()[-2:]
+    page.write_text(re.sub(r"on \d{4}-\d\d-\d\d: \d+ cores", "on 2001-02-03: 99 cores", page.read_text("utf-8")))
+    other_section = page.read_text("utf-8").partition("## transactions")[2]
     bench("staleness", [Row("after", 3)])
-    introduction, _header, _rule, _heading, row, *others = page.read_text("utf-8").splitlines()
-    assert introduction == "Introduction"
-    assert row.startswith("| after | 3 |")
-    assert others == expected
+    own_section, _, rest = page.read_text("utf-8").partition("## transactions")
+    assert rest == other_section
+    assert "2001-02-03: 99 cores" in rest
+    assert "| after | 3 |" in own_section
+    assert "| before |" not in own_section
+    assert "2001-02-03" not in own_section
 
 
 @pytest.mark.thorough
@@ -78,13 +82,10 @@ def test_crashing_script_fails_the_command_and_writes_nothing(bench, page):
 
 
 @pytest.mark.thorough
-def test_the_page_begins_with_ten_rows_of_its_table():
-    summary, _, rest = PAGE.read_text("utf-8").partition("\n## All measurements")
-    rows = [
-        line.removeprefix(f"| {question} |")
-        for question in SUMMARY
-        for line in summary.splitlines()
-        if question in line
-    ]
-    assert len(rows) == 10
-    assert all(row in rest for row in rows)
+def test_the_page_is_as_the_command_writes_it_with_a_command_and_machine_for_each_script():
+    text = PAGE.read_text("utf-8")
+    measured = re.findall(r"^`make bench ONLY=(\w+).*` on [\d-]+: \d+ cores of ", text, re.MULTILINE)
+    assert re.findall(r"^## (.+)", text, re.MULTILINE) == ["Summary", *measured]
+    assert len(re.findall(r"^\| \[.*\]\(#\w+\) \|", text, re.MULTILINE)) == len(SUMMARY)
+    last_section = text[text.index(f"## {SCRIPTS[-1]}") :]
+    assert replace_section(text, SCRIPTS[-1], last_section.splitlines()) == text

@@ -4,6 +4,7 @@ import subprocess
 import sys
 
 from benchmarks.__main__ import PAGE
+from benchmarks.table import HEADER
 
 
 def assert_tiny_run_works(script):
@@ -15,5 +16,5 @@ def assert_tiny_run_works(script):
     command = [sys.executable, "-m", "benchmarks", script, "--size=tiny"]
     result = subprocess.run(command, cwd=PAGE.parents[1], check=False, capture_output=True, text=True)
     assert result.returncode == 0, result.stderr
-    assert len(result.stdout.splitlines()) > 1
+    assert result.stdout.partition(HEADER)[2].strip()
     assert PAGE.read_text("utf-8") == before

@@ -37,7 +37,6 @@ NOT_RUN = {
     "chaosctl run examples/redis/alone.toml": "tests/services/servers/test_described.py runs it",
     "chaosctl explore examples/snapshot/log-last.toml": "tests/services/test_crash_points.py explores it",
     "chaosctl explore --time 10m majority.toml": "repeats the run before it; see tests/services/test_explore_stages.py",
-    "make bench ONLY=etcd": "runs real etcd for seven minutes",
     'pip install "chaosctl[fuse] @ git+https://github.com/OWNER/chaosctl"': INSTALLS,
     "pip install mfusepy": INSTALLS,
     "python -m venv .venv": INSTALLS,

@@ -234,7 +234,7 @@ def checkout(tmp_path):
     return tmp_path
 
 
-PAGES_TO_RUN = [page for page in PAGES if page.name != "extend.md" and find_commands(page)]
+PAGES_TO_RUN = [page for page in PAGES if page.name not in ("extend.md", "performance.md") and find_commands(page)]
 PAGES_TO_RUN.sort(key=lambda page: page.name == "cheat-sheet.md")  # Last, so that CI runs how-to pages.
 
 
@@ -250,7 +250,7 @@ PAGES_TO_RUN.sort(key=lambda page: page.name == "cheat-sheet.md")  # Last, so th
 def test_commands_exit_as_documented(page, size, checkout):
     """In the page's order and in one folder, as a reader would, but with shorter searches (doc_commands.py).
 
-    Commands of tables and of extend.md have tests of their own, and test_wheel.py runs those of the README.
+    Commands of tables, extend.md and performance.md have their own tests, and test_wheel.py runs those of the README.
     """
     write_tables.save_files(page, checkout)
     skipped = {*NOT_RUN, *(table.command for table in TABLES)}
