@@ -184,6 +184,17 @@ def test_an_outage_that_never_ended_has_no_time_of_its_end(store):
     assert re.findall(rf"≥ {TIME}, from {TIME}( to {TIME})?", html) == [("1.90 s", "1.000 s", "", "")]
 
 
+def test_a_range_that_a_rare_kind_of_request_widens_names_that_kind(simulated):
+    run = simulated("""
+        seed = 9
+        system = { pattern = "split-brain", options = { quorum = "majority" } }
+        faults = [{ kind = "partition", groups = [["leader"], ["rest"]], at = "1s", duration = "1500ms" }]
+    """)
+    downtime = run.metrics.find("downtime")
+    assert downtime.upper_bound > 2 * downtime.own_upper_bound
+    assert all(f'"{downtime.bound_f}"' in text for text in texts_of(run).values())
+
+
 def test_lost_writes_that_are_not_proven_have_their_stored_bounds(simulated):
     run = simulated("""
         seed = 12

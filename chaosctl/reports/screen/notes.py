@@ -8,6 +8,7 @@ Each should fit one line, because a screen has only three. Only the whole report
 """
 
 from collections.abc import Iterable, Iterator
+from operator import attrgetter
 
 from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.facts.member_changes import committed_changes
@@ -38,6 +39,8 @@ from chaosctl.reports.screen.blocks import DETAIL, NoteLine
 from chaosctl.reports.screen.commands import commands_of
 from chaosctl.reports.screen.trouble import node_problems, troubles_of
 from chaosctl.reports.screen.why import why_notes
+from chaosctl.reports.timeline.outage_words import outage_text
+from chaosctl.reports.timeline.shown_outages import length_of, listed_outages, longest_outage
 from chaosctl.reports.wording.formatting import CLIENT_KINDS
 from chaosctl.reports.wording.numbers import value_text
 from chaosctl.support.text import join_sentences, printable
@@ -62,6 +65,7 @@ def notes_of(run: StoredRun) -> list[NoteLine]:
         *_untested_notes(run, verdict),
         *adapted[:1],
         *_labelled("Why", _further_causes(run, verdict)),
+        *_labelled(DETAIL if failed_checks(run) else "Range", _wide_ranges(run, verdict)),
         *_notes_on_startup(run),
         *adapted[1:],
         *_labelled(DETAIL, _details(run, verdict)),
@@ -147,6 +151,18 @@ def _waiting_requests(run: StoredRun) -> str:
     if failed_checks(run):  # There is no table.
         return f"{count_text(len(waited), 'request')} hung until the fault ended, and then succeeded."
     return f'{count_text(len(waited), "request")} succeeded only after the fault; "whole run" counts them.'
+
+
+def _wide_ranges(run: StoredRun, verdict: VerdictDocument) -> Iterator[str]:
+    """Explain the range of the longest outages if most of it is not the gap that the strip shows."""
+    if verdict.verdict is Verdict.UNKNOWN:  # The answer tells which bounds were too wide.
+        return
+    recording = run.recording
+    of_any_clients = max((each.outage for each in listed_outages(recording)), key=attrgetter("seconds"), default=None)
+    for outage in filter(None, [longest_outage(recording), of_any_clients]):
+        length = length_of(recording, outage)
+        if length.bound_f and not length.is_lower_bound and length.upper_bound > 2 * length.own_upper_bound:
+            yield f'{outage_text(run, outage)} is wide because few "{length.bound_f}" requests succeeded'
 
 
 def _notes_on_startup(run: StoredRun) -> Iterator[NoteLine]:
