@@ -330,12 +330,16 @@ class PreparedTransaction(msgspec.Struct):
 
 def rows_of(role: str, contents: Mapping[str, bytes]) -> dict[str, bytes]:
     """Return a role's part of a node's store by the names that the role uses. Prepared work is under `prepared/`."""
+    names = {key: name_in_role(role, key) for key in contents}
+    return {name: contents[key] for key, name in names.items() if name is not None}
+
+
+def name_in_role(role: str, key: str) -> str | None:
+    """Return the name that a role uses for a key of the node's store, or None if the key is not that role's."""
     prefix = f"{role}/"
-    return {
-        key.removeprefix(prefix).removeprefix(DATABASE_PREFIX).removeprefix("row/"): value
-        for key, value in contents.items()
-        if key.startswith(prefix)
-    }
+    if not key.startswith(prefix):
+        return None
+    return key.removeprefix(prefix).removeprefix(DATABASE_PREFIX).removeprefix("row/")
 
 
 class RowLocks:

@@ -24,7 +24,7 @@ class StoredShape(Shape, frozen=True):
     """A shape for the data that a role has stored under `key`.
 
     A stored value is decoded as `kind` and passed to `text`, which returns what to show, or None to hide the value. A
-    game calls `text` again only when the store has changed.
+    game calls `text` again only when the store has changed, and for a row of a table only when that row has changed.
     """
 
     key: str

@@ -16,6 +16,7 @@ messages. From those rows we compute the *picture* that the page in the browser 
     data.py         snapshots of each simulated node, with its variables (items.py) and timeouts (timeouts.py)
     remedies.py     the same moves with a *remedy*: another design, which may prevent the failure
     results.py      the verdict so far, what clients were told, and the results without and with a remedy
+    rationing.py    how often a frame sums up the whole run again
     engine.py       the base class of simulated.py and live.py, the two ways to run a game
     simulated.py    simulates the file again after each move, which also gives rewind, undo and the verdict so far
     live.py         sends each move to a run on real processes, which is `driver.py` in a child process

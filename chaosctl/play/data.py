@@ -61,10 +61,14 @@ class SnapshotLog:
         for observer in self._observers.values():
             observer.look()
 
+    def stop(self) -> None:
+        """Record no further snapshots, because the page will not show a later time."""
+        self.is_watching = False
+
     def finish(self) -> None:
         """Record the final data of each node, even if nothing was recorded so far, and then stop."""
         self.begin()
-        self.is_watching = False
+        self.stop()
 
     def at(self, time_ns: int) -> dict[str, NodeSnapshot]:
         """Return what each node holds at this time. A node that was not observed by then is left out."""

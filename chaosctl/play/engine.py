@@ -116,6 +116,11 @@ class Engine:
         raise NotImplementedError
 
     @property
+    def is_running(self) -> bool:
+        """Whether the next picture will show a later time."""
+        return not (self.is_paused or self.is_over or self.waits_for)
+
+    @property
     def moves_until_ns(self) -> int:
         """The time up to which moves count as made. On real processes it is after `now_ns`, as the picture lags."""
         return self.now_ns

@@ -7,6 +7,7 @@
 
 import sys
 from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
@@ -17,6 +18,7 @@ from chaosctl.play.data import SnapshotLog, tables_in
 from chaosctl.play.engine import Forecast, ShownRun
 from chaosctl.play.game import options_of
 from chaosctl.play.picture import exchange_words, recording_until, rows_between
+from chaosctl.play.rationing import ROWS_TO_MEASURE, ROWS_TO_SCAN, Rationed
 from chaosctl.recording.calls import Call, calls_of
 from chaosctl.recording.files.recorder import Rows
 from chaosctl.recording.files.stored_run import StoredExperiment, StoredRun
@@ -101,8 +103,31 @@ class ClientCard(NamedTuple):
     """A sentence that counts the failed requests, if `answers` is too short to show them all."""
 
 
-def client_card(view: ShownRun, now_ns: int) -> ClientCard:
-    """Return the card at this time. The challenge is judged from the same data, so it cannot contradict the card."""
+class CardWriter:
+    """Writes the clients' card for one frame after another."""
+
+    def __init__(self) -> None:
+        self._failures = Rationed[str](ROWS_TO_MEASURE)
+        self._card = Rationed[ClientCard](ROWS_TO_SCAN)
+
+    def card(self, view: ShownRun, now_ns: int, *, is_running: bool = False) -> ClientCard:
+        """Return the card at this time. While time `is_running`, it may lag (rationing.py)."""
+        failures = self._failures.at(view.rows, now_ns, partial(_failures, view, now_ns), is_running=is_running)
+        write = partial(_client_card, view, now_ns, failures)
+        return self._card.at(view.rows, now_ns, write, is_running=is_running, context=(view.forecast, failures))
+
+
+def is_challenge_met(view: ShownRun, now_ns: int) -> bool:
+    """Return whether the player has reached the goal. The card decides that, so the two always agree."""
+    return _client_card(view, now_ns, failures="").is_met
+
+
+def _failures(view: ShownRun, now_ns: int) -> str:
+    recording = recording_until(view.info, view.rows, now_ns)
+    return failures_text(demand_of(recording).calls) if len(calls_of(recording)) > MAX_ANSWERS else ""
+
+
+def _client_card(view: ShownRun, now_ns: int, failures: str) -> ClientCard:
     recording = recording_until(view.info, view.rows, now_ns)
     calls = calls_of(recording)
     answers = [
@@ -112,7 +137,6 @@ def client_card(view: ShownRun, now_ns: int) -> ClientCard:
         for call in calls[-MAX_ANSWERS:]
     ]
     lines: list[CardLine] = []
-    failures = failures_text(demand_of(recording).calls) if len(calls) > MAX_ANSWERS else ""
     failed_requests = f"So far, {failures}." if failures else ""
     pattern = view.plan.subject.pattern
     if not (pattern and view.snapshots):

@@ -20,6 +20,7 @@ import sys
 import threading
 import time
 from contextlib import suppress
+from functools import partial
 from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
@@ -31,7 +32,8 @@ import msgspec
 from chaosctl.play.engine import Engine, Forecast, PlaybackControl, RemedyComparison
 from chaosctl.play.moves import MoveRefused, PlayerCommand
 from chaosctl.play.picture import Painter, Picture
-from chaosctl.play.results import ClientCard, client_card
+from chaosctl.play.rationing import ROWS_TO_SCAN, Rationed
+from chaosctl.play.results import CardWriter, ClientCard
 from chaosctl.play.simulated import SPEEDS
 from chaosctl.reports import html
 from chaosctl.support.errors import BadInput
@@ -166,6 +168,8 @@ class GameServer(ThreadingHTTPServer):
         self._result: Result | None = None
         self._has_shown_result = threading.Event()
         self._start_s = time.monotonic()
+        self._card_writer = CardWriter()
+        self._examples = Rationed[dict[str, Any]](ROWS_TO_SCAN)
 
     def server_bind(self) -> None:
         """Bind without the reverse DNS lookup of the base class, which takes 35 s on some Macs."""
@@ -241,22 +245,27 @@ class GameServer(ThreadingHTTPServer):
             waits_for = engine.waits_for
             comparison = engine.comparison
             view = engine.view()
+            now_ns = engine.now_ns
+            is_running = engine.is_running
             if not waits_for:
                 if self._painter.plan is not view.plan:  # As when the player looks at the run with a remedy.
                     self._painter = Painter(view.plan, view.info)
                 sent_ns = {move.time_ns for move in game.moves if move.script}
-                picture = self._painter.picture(view.rows, engine.now_ns, self._span_ns, view.snapshots, sent_ns)
-                card = client_card(view, engine.now_ns)
+                picture = self._painter.picture(
+                    view.rows, now_ns, self._span_ns, view.snapshots, sent_ns, is_running=is_running
+                )
+                card = self._card_writer.card(view, now_ns, is_running=is_running)
             active, armed = game.faults_at(engine.moves_until_ns, view.rows.faults)
             faults = [ShownFault(each.name, each.words, each.state, sorted(each.nodes)) for each in active]
             faults += [ShownFault(each.name, each.armed_words, "armed", sorted(each.nodes)) for each in armed]
+            find_examples = partial(game.next_examples, engine.rows.operations, now_ns)
             return GameFrame(
-                now_ns=engine.now_ns,
+                now_ns=now_ns,
                 speed=engine.speed,
                 pace=engine.pace,
                 conditions=game.conditions(),
                 has_load=game.has_load(game.moves),
-                examples=game.next_examples(engine.rows.operations, engine.now_ns),
+                examples=self._examples.at(engine.rows, now_ns, find_examples, is_running=is_running),
                 is_paused=engine.is_paused,
                 waits_for=waits_for,
                 picture=picture,

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from chaosctl.play.engine import PlaybackControl
 from chaosctl.play.game import Game
-from chaosctl.play.results import client_card
+from chaosctl.play.results import CardWriter
 from chaosctl.play.simulated import Simulated
 from chaosctl.support.units import NS_PER_MS
 from tests.play.player import wait_for
@@ -35,7 +35,7 @@ def wait_for_verdict(engine):
 
 
 def card_of(engine):
-    return client_card(engine.view(), engine.now_ns)
+    return CardWriter().card(engine.view(), engine.now_ns)
 
 
 def try_remedy(engine, remedy):

@@ -92,6 +92,7 @@ def test_each_pattern_survives_random_moves_and_its_file_gives_the_same_history(
     run = read_run(engine.finish())
     recording, now_ns = run.recording, engine.now_ns
     assert game.moves
+    assert engine.forecast.verdict == run.verdict.verdict
     saved = recording.operations, recording.events, recording.messages()
     for rows, played in zip(saved, (engine.rows.operations, engine.rows.events, engine.rows.messages), strict=True):
         assert until(now_ns, rows) == until(now_ns, played)
@@ -202,7 +203,7 @@ def test_a_game_ends_at_a_busy_loop_unless_its_move_is_undone(monkeypatch, is_un
     with simulating("single") as engine:
         go_to(engine, 2000)
         engine.move(PlayerCommand("crash", ["n1"]))
-        wait_for_verdict(engine)
+        wait_for(lambda: engine._newest.has_hit_limit)
         if is_undone:
             engine.control(PlaybackControl("undo"))
         engine.now_ns = 3 * NS_PER_S

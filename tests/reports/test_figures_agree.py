@@ -15,7 +15,7 @@ from chaosctl.analysis.verdict.decide import judge
 from chaosctl.experiment.model import ExpectTable
 from chaosctl.play.engine import ShownRun
 from chaosctl.play.picture import Painter
-from chaosctl.play.results import client_card
+from chaosctl.play.results import CardWriter
 from chaosctl.recording.files.recorder import Rows
 from chaosctl.reports.ci import junit, markdown
 from chaosctl.reports.details.failed_requests import reasons_by_phase
@@ -87,7 +87,7 @@ def text_of_game(experiment, run):
     rows = Rows(list(recording.operations), list(recording.events), list(recording.faults), [])
     end_ns = recording.info.end_ns
     timeline = Painter(plan, recording.info).picture(rows, end_ns, span_ns=end_ns).timeline
-    card = client_card(ShownRun(plan, recording.info, rows, {}, None), end_ns)
+    card = CardWriter().card(ShownRun(plan, recording.info, rows, {}, None), end_ns)
     return " ".join([*(f"{line.time_ns / 1e9:.3f} s {line.text}" for line in timeline), card.failed_requests])
 
 
