@@ -162,9 +162,9 @@ def try_node(
         for repetition in range(test_count):
             run_seed = None if seed is None else seed + repetition
             plan = replace(_plan(text, run_seed), origin=_origin(options, text))
-            result = run_one(plan, results, simulate=False, verbose=verbose).without_rows()
+            result = run_one(plan, results, simulate=False, verbose=verbose).saved()
             command.add(result.folder)
-            run = read_run(result.folder)
+            run = read_run(result.folder, result.recording)
             if as_json:
                 print_run(run, as_json=True, show_all=True)
             else:

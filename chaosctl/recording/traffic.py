@@ -21,6 +21,11 @@ class TrafficSummary:
         """By sending process, destination and type of message, in the order of the log."""
         self.add(rows)
 
+    @property
+    def types(self) -> set[str]:
+        """The types of the messages that were sent."""
+        return {message_type for _sender, _dest, message_type in self.sent_ns}
+
     def add(self, rows: Iterable[MessageRow]) -> None:
         """Note the next rows of the message log."""
         sent_ns = self.sent_ns

@@ -174,7 +174,7 @@ class MessageLog:
     """The run logged the messages between the nodes."""
 
     def unmet_in(self, recording: Recording) -> CheckResult | None:
-        if next(recording.messages(), None) is not None:
+        if (recording.traffic and recording.traffic.types) or next(recording.messages(), None) is not None:
             return None
         return not_applicable(recording, "The run recorded no messages.")
 

@@ -182,7 +182,7 @@ def _type_never_sent(recording: Recording, fault: Fault) -> str:
     has_whole_log = recording.info.sees_messages and recording.complete and knows_all_traffic
     if not (has_whole_log and isinstance(fault, LinkFault) and fault.message_type):
         return ""
-    was_sent = any(message_type == fault.message_type for _, _, message_type in traffic_of(recording).sent_ns)
+    was_sent = fault.message_type in traffic_of(recording).types
     return "" if was_sent else fault.message_type
 
 

@@ -23,7 +23,7 @@ from chaosctl.analysis.findings.damage import MISSED_WRITES, at_least_one
 from chaosctl.analysis.findings.result import CheckResult, overdue, passed
 from chaosctl.recording.event_types.storage import HintDelivered
 from chaosctl.recording.events import events_of
-from chaosctl.recording.recording import Recording
+from chaosctl.recording.recording import Recording, messages_of
 from chaosctl.recording.records import MessageRow
 from chaosctl.support.units import NS_PER_S
 
@@ -67,7 +67,7 @@ class HintsDelivered(Check):
 def _confirmed_hints(recording: Recording) -> Iterator[MessageRow]:
     """Yield the `hint` messages that their receiver answered, and so must have on disk."""
     hints: dict[tuple[str, int | None], MessageRow] = {}  # By sender and `msg_id`, which an answer refers to.
-    for row in recording.messages():
+    for row in messages_of(recording, "hint", "hint_ok"):
         if row.status == "sent" and row.type == "hint":
             hints[row.process, row.msg_id] = row
         elif row.status == "sent" and row.type == "hint_ok" and (row.dest, row.in_reply_to) in hints:
