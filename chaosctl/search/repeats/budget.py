@@ -73,7 +73,7 @@ def repeat(
                 while done in finished:
                     yield finished.pop(done)
                     done += 1
-                progress.advance(partial("{} of {} runs".format, done, len(jobs)))
+                progress.advance(partial("{} of {} runs".format, done + len(finished), len(jobs)))
     for job in jobs[done:]:
         yield run_job(partial(work, experiment), job)
 
