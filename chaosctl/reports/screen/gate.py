@@ -14,10 +14,11 @@ from chaosctl.recording.files.verdict_document import Verdict, VerdictDocument
 from chaosctl.reports.details.anomalies import failed_checks, found_anomalies, ruled_out_anomalies
 from chaosctl.reports.details.tables import unit_of
 from chaosctl.reports.screen.blocks import STRIP_CELLS, GateLine
+from chaosctl.reports.screen.layout import COLUMNS, GAP, INDENT
 from chaosctl.reports.screen.values import NOT_MEASURED, left_out_words, measured_text
 from chaosctl.reports.wording.formatting import join_nonempty
 from chaosctl.reports.wording.threshold_text import threshold_text
-from chaosctl.support.text import as_clause, printable
+from chaosctl.support.text import as_clause, printable, text_width
 
 MAX_RULED_OUT = 2
 MAX_DAMAGE_LINES = 2
@@ -51,7 +52,7 @@ def _missing_failures(run: StoredRun, verdict: VerdictDocument) -> Iterator[Gate
 def _failed_checks(run: StoredRun) -> Iterator[GateLine]:
     """Yield a line for each of the gravest checks that found something of its own, and one that names the others.
 
-    Beside damage, a violated invariant is quoted, because no other block tells it, and it is often the cause.
+    Beside damage, a violated invariant is quoted if it fits, because no other block tells it and it is often the cause.
     """
     damage_by_check: dict[str, str] = {}
     for anomaly in found_anomalies(run):
@@ -61,8 +62,9 @@ def _failed_checks(run: StoredRun) -> Iterator[GateLine]:
     others = []
     for name, check in failed_checks(run).items():
         damage = "unhandled exception" if check.has_exception else damage_by_check.get(name)
-        is_quoted = bool(lines) and gravity_of(check) is Gravity.INVARIANT
-        found = damage or (as_clause(check.claim) if is_quoted else "")
+        claim = as_clause(check.claim)
+        fits = text_width(f"{INDENT}{name}{GAP}{claim}") <= COLUMNS
+        found = damage or (claim if lines and fits and gravity_of(check) is Gravity.INVARIANT else "")
         if found and len(lines) < MAX_DAMAGE_LINES:
             lines.append(GateLine(Verdict.FAIL, name, found))
         else:
