@@ -135,18 +135,18 @@ def metric_table(run: StoredRun, *, show_all: bool) -> MetricTable:
             elif any(cells) and name != "operations":
                 zeros.append(label)
     headings = tuple(PHASE_HEADINGS[phase] for phase in phases)
-    notes = [f"The same outage: {'; '.join(labels)}." for labels in same_outages if len(labels) > 1]
+    notes = [f"The same outage: {'; '.join(labels)}." for labels in same_outages]
     return MetricTable(headings, rows, [*notes, *_table_notes(run, metrics, zeros)])
 
 
 def _rows_of_each_outage(metrics: RunMetrics, *, show_all: bool) -> list[list[str]]:
-    """Return the names of the rows of `downtime`, grouped by their longest outage."""
+    """Return the names of the rows of `downtime` that share their longest outage, in one group for each."""
     labels = defaultdict(list)
     for part, by_phase in _slices_of("downtime", metrics, show_all=show_all):
         longest = by_phase["all"]
         if longest.value:
             labels[longest.value, longest.is_lower_bound].append(_row_name("downtime", part))
-    return list(labels.values())
+    return [group for group in labels.values() if len(group) > 1]
 
 
 def _table_notes(run: StoredRun, metrics: RunMetrics, zeros: list[str]) -> Iterator[str]:
