@@ -20,11 +20,15 @@ Row = Operation | EventRow | MessageRow | FaultRow
 _FAULT_ACTOR = "a fault"
 _EXIT_ACTOR = "an end"
 
+_decode_body = msgspec.json.Decoder(dict[str, Any]).decode
+
 
 def rows_in_order(recording: Recording) -> Iterator[Row]:
     """Yield the rows of all four logs in the order in which they happened. Raises BadInput for a damaged log."""
-    for _, simultaneous in groupby(rows_by_time(recording), key=attrgetter("time")):
-        yield from _in_causal_order(simultaneous)
+    for _, group in groupby(rows_by_time(recording), key=attrgetter("time")):
+        simultaneous = list(group)
+        has_only_messages = isinstance(simultaneous[0], MessageRow)  # They come last, and are already in order.
+        yield from simultaneous if has_only_messages else _in_causal_order(simultaneous)
 
 
 def rows_by_time(recording: Recording) -> Iterator[Row]:
@@ -36,12 +40,12 @@ def rows_by_time(recording: Recording) -> Iterator[Row]:
 def body_of(row: MessageRow) -> dict[str, Any]:
     """Return the fields of a message, if it has any. Reading a log does not validate them, so they may be damaged."""
     try:
-        return msgspec.json.decode(bytes(row.body).decode(errors="replace"), type=dict[str, Any])
+        return _decode_body(str(row.body, errors="replace"))
     except (msgspec.DecodeError, RecursionError):
         return {}
 
 
-def _in_causal_order(simultaneous: Iterator[Row]) -> Iterator[Row]:
+def _in_causal_order(simultaneous: list[Row]) -> Iterator[Row]:
     """Put rows with the same time into a plausible causal order.
 
     They come from four files, so their real order is lost. In a simulation, a node often receives a message, reports an
@@ -51,7 +55,7 @@ def _in_causal_order(simultaneous: Iterator[Row]) -> Iterator[Row]:
     message that it sends, unless they are events that came after that. Faults are released just before a dropped
     message. Rows that still wait come last.
 
-    `simultaneous` must yield the messages after all other rows. `merge` does so, because they are its last input.
+    `simultaneous` must have the messages after all other rows. `merge` does so, because they are its last input.
     """
     waiting: defaultdict[str, list[Row]] = defaultdict(list)
     for row in simultaneous:

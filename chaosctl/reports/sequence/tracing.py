@@ -17,9 +17,12 @@ Programs other than patterns record no causes. We then assume that a node reacts
 received, and the diagram says so.
 """
 
+import re
 from collections import defaultdict, deque
 from collections.abc import Sequence
 from typing import Any, NamedTuple
+
+import msgspec
 
 from chaosctl.analysis.facts.row_order import Row, body_of, rows_in_order
 from chaosctl.analysis.facts.variables import change_in, change_words
@@ -52,6 +55,9 @@ MIN_PERIODIC_ROUNDS = 8
 
 The messages must also be spread over more than half of the time span.
 """
+
+_Content = tuple[str, bytes]
+"""What a message shares with its copies and retries: its sender, and its fields except `msg_id`."""
 
 
 def entries_between(
@@ -124,7 +130,8 @@ class _Tracker:
         self._event_ids: set[str] = set()
 
         # Finds the lost message that a new one repeats: 3 for 5 in the example above.
-        self._last_message_by_content: dict[tuple[str, str], TracedMessage] = {}
+        self._last_message_by_content: dict[_Content, TracedMessage] = {}
+        self._lost_kinds: set[tuple[str, str]] = set()  # The sender and type of each lost message of an operation.
         # These two find the action that a task continues: its own last one, or else 4 for 5 (`_previous_action`).
         self._last_action_by_wake: dict[_Wake, Action] = {}
         self._last_seen_by_node_and_thread: dict[tuple[str, Thread], Action] = {}  # What the node did or received.
@@ -138,6 +145,8 @@ class _Tracker:
             return False
         if row.status != "sent":
             return row.id in self._messages
+        if (row.process, row.type) not in self._lost_kinds:
+            return False
         equal = self._last_message_by_content.get(_content(row.process, body_of(row)))
         return bool(equal and equal.lost_because and equal.thread is not None)
 
@@ -169,11 +178,11 @@ class _Tracker:
         round_ = self._rounds.assign(row, thread, wake, cause)
         if request:
             causes: list[Action] = [request, *self._causes_of(wake, thread)]
-        elif copy := next((each for each in round_.messages if each.sender == node), None):
+        elif copy := round_.first_from(node):
             causes = copy.causes  # All copies of one broadcast have the same causes.
         else:
             causes = self._lost_copies(content) + self._causes_of(wake, thread)
-        message = TracedMessage(row, node, row.dest, fields, thread, is_periodic, request, causes, round_)
+        message = TracedMessage(row, node, row.dest, thread, is_periodic, request, causes, round_)
         round_.messages.append(message)
         if request:
             self._ballot_sources.link(message, request)
@@ -190,12 +199,15 @@ class _Tracker:
         message = self._messages.get(row.id)
         if message is None:
             return None
-        message.faults.update(row.faults)
+        if row.faults:
+            message.faults = message.faults.union(row.faults)
         is_duplicate = message.delivered_ns is not None
         if row.status == "dropped":
             if not is_duplicate:  # A duplicated message is lost only if none of its copies arrives.
                 message.is_ignored |= row.why == "late"
                 message.lost_because = "" if message.is_ignored else row.why
+                if message.thread is not None:
+                    self._lost_kinds.add((message.sender, message.name))
             return None
         message.lost_because = ""
         if not is_duplicate:
@@ -261,7 +273,7 @@ class _Tracker:
             return None  # A message of the thread woke it, which says enough.
         return self._last_seen_by_node_and_thread.get((wake.node, thread))
 
-    def _lost_copies(self, content: tuple[str, str]) -> list[Action]:
+    def _lost_copies(self, content: _Content) -> list[Action]:
         """Return the lost messages that one with this content repeats."""
         equal = self._last_message_by_content.get(content)
         if equal is None or equal.is_periodic:
@@ -320,14 +332,16 @@ class _Rounds:
         """Return the round to which the caller must add this message. A second one on a link begins a new round."""
         origin: MessageRound | _Wake = cause.round if cause and not wake.is_by_timer else wake
         key = origin, thread, row.type
-        links = ((message.sender, message.receiver) for message in self._latest[key].messages)
-        if (row.process, row.dest) in links:
-            self._latest[key] = MessageRound()
-        return self._latest[key]
+        latest = self._latest[key]
+        if latest.has_link(row.process, row.dest):
+            latest = self._latest[key] = MessageRound()
+        return latest
 
 
 Ballot = tuple[int, str]
 """A number, and the node that owns it."""
+
+_START_OF_BALLOT = re.compile(rb'\[\s*[-\w]+\s*,\s*"')
 
 
 class _BallotSources:
@@ -343,20 +357,23 @@ class _BallotSources:
     def link(self, answer: TracedMessage, request: TracedMessage) -> None:
         """Remember the ballots of a request, and give its answer the sources of any other ballot that it names."""
         node = answer.sender
-        asked = _ballots(request.fields)
+        asked = _ballots(request)
         for ballot in asked:
             _number, owner = ballot
             if owner == request.sender and not request.is_periodic:
                 self._requests[node, ballot].setdefault(request.row.type, request)
-        for ballot in sorted(_ballots(answer.fields) - asked):
+        for ballot in sorted(_ballots(answer) - asked):
             for source in self._requests[node, ballot].values():
-                answer.sources.append(source)
+                answer.sources = [*answer.sources, source]
                 # Add the whole round, because `source` may be a node's message to itself, which gets no arrow.
                 answer.causes += source.round.messages
 
 
-def _ballots(fields: dict[str, Any]) -> set[Ballot]:
+def _ballots(message: TracedMessage) -> set[Ballot]:
     """Return the ballots, such as [2, "n1"], in the fields of a message and in the objects one level below."""
+    if not _START_OF_BALLOT.search(message.row.body):  # Most messages have none, and need not be decoded.
+        return set()
+    fields = message.fields
     values = list(fields.values())
     for value in fields.values():
         if isinstance(value, dict):
@@ -374,9 +391,10 @@ def _is_without_news(row: EventRow) -> bool:
     return row.role == RUNNER and row.event in ("synced", "cpu_used")
 
 
-def _content(node: str, fields: dict[str, Any]) -> tuple[str, str]:
-    """Return what a message shares with its copies and retries."""
-    return node, repr([(key, value) for key, value in fields.items() if key != "msg_id"])
+def _content(node: str, fields: dict[str, Any]) -> _Content:
+    shared = fields.copy()
+    shared.pop("msg_id", None)
+    return node, msgspec.json.encode(shared)
 
 
 def _mark_periodic(messages: list[TracedMessage], election_types: tuple[str, ...]) -> None:
