@@ -1,7 +1,7 @@
 """The rows of all four logs of a run in one order, for transcripts and diagrams."""
 
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from heapq import merge
 from itertools import groupby
 from operator import attrgetter
@@ -11,6 +11,8 @@ import msgspec
 
 from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import RUNNER
+from chaosctl.recording.files.log_files import StoredRows
+from chaosctl.recording.files.log_parts import Focus, rows_in_focus
 from chaosctl.recording.recording import Recording
 from chaosctl.recording.records import EventRow, MessageRow, Operation
 
@@ -23,18 +25,26 @@ _EXIT_ACTOR = "an end"
 _decode_body = msgspec.json.Decoder(dict[str, Any]).decode
 
 
-def rows_in_order(recording: Recording) -> Iterator[Row]:
-    """Yield the rows of all four logs in the order in which they happened. Raises BadInput for a damaged log."""
-    for _, group in groupby(rows_by_time(recording), key=attrgetter("time")):
+def rows_in_order(recording: Recording, focus: Focus | None = None) -> Iterator[Row]:
+    """Yield the rows of all four logs in the order in which they happened. Raises BadInput for a damaged log.
+
+    With a `focus`, the events and messages outside it may be missing.
+    """
+    for _, group in groupby(rows_by_time(recording, focus), key=attrgetter("time")):
         simultaneous = list(group)
         has_only_messages = isinstance(simultaneous[0], MessageRow)  # They come last, and are already in order.
         yield from simultaneous if has_only_messages else _in_causal_order(simultaneous)
 
 
-def rows_by_time(recording: Recording) -> Iterator[Row]:
+def rows_by_time(recording: Recording, focus: Focus | None = None) -> Iterator[Row]:
     """Like `rows_in_order`, but faster, because rows with the same time come log by log."""
-    logs = recording.faults, recording.operations, recording.events, recording.messages()
-    return merge(*logs, key=attrgetter("time"))
+    events: Iterable[EventRow] = recording.events
+    messages = recording.messages()
+    if focus and isinstance(events, StoredRows):
+        events = rows_in_focus(events, focus)
+    if focus and isinstance(recording.messages, StoredRows):
+        messages = rows_in_focus(recording.messages, focus)
+    return merge(recording.faults, recording.operations, events, messages, key=attrgetter("time"))
 
 
 def body_of(row: MessageRow) -> dict[str, Any]:

@@ -18,6 +18,7 @@ from typing import NamedTuple
 from chaosctl.analysis.facts.request_flow import CLIENT
 from chaosctl.analysis.facts.row_order import Row, rows_by_time
 from chaosctl.recording.calls import Call
+from chaosctl.recording.files.log_parts import Focus
 from chaosctl.recording.recording import Recording, RunInfo
 from chaosctl.recording.records import Operation
 from chaosctl.reports.html.log_steps import steps_of_rows
@@ -75,7 +76,9 @@ def _choose_rows(recording: Recording, times_ns: Sequence[int]) -> list[list[Row
     parts: list[list[Row] | LogFold] = []
     undecided: deque[Row] = deque()  # The latest rows, which we keep if one of the times follows soon enough.
     keep_until = 0
-    for position, row in enumerate(rows_by_time(recording)):
+    # One row more on each side tells where the folds end and begin.
+    focus = Focus([(time_ns, time_ns) for time_ns in upcoming_ns], margin=rows_per_side + 1)
+    for position, row in enumerate(rows_by_time(recording, focus)):
         while upcoming_ns and upcoming_ns[0] <= row.time:
             upcoming_ns.popleft()
             keep_until = position + rows_per_side

@@ -28,6 +28,7 @@ from chaosctl.analysis.facts.row_order import Row, body_of, rows_in_order
 from chaosctl.analysis.facts.variables import change_in, change_words
 from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import RUNNER
+from chaosctl.recording.files.log_parts import Focus
 from chaosctl.recording.recording import Recording, RunInfo
 from chaosctl.recording.records import EventRow, MessageRow, Operation
 from chaosctl.recording.spans import Span, merge_spans
@@ -78,13 +79,15 @@ def entries_between(
     skip_from = ENTRIES_BEFORE_SKIPPING
     upcoming = deque(merge_spans(decisive))
     limit = 2 * MAX_ENTRIES if decisive else MAX_ENTRIES
-    for row in rows_in_order(recording):
+    for row in rows_in_order(recording, Focus([(start_ns, end_ns), *decisive])):
         if row.time > end_ns or len(entries) >= limit:
             break
         if isinstance(row, FaultRow):
             skip_from = max(skip_from, len(entries) + ENTRIES_AFTER_FAULT)
         while upcoming and upcoming[0][1] < row.time:
             upcoming.popleft()
+        if len(entries) >= MAX_ENTRIES and not upcoming:
+            break
         is_decisive = bool(upcoming) and upcoming[0][0] <= row.time
         if not is_decisive:
             if row.time < start_ns or len(entries) >= MAX_ENTRIES:

@@ -36,7 +36,6 @@ from chaosctl.reports.timeline.facts import MAX_FACTS, facts_of, first_facts
 from chaosctl.reports.wording.commands import run_argument, transcript_command
 from chaosctl.reports.wording.formatting import join_nonempty, time_text
 from chaosctl.reports.wording.symbols import Symbols, fall_back_to_ascii, symbols_for
-from chaosctl.support import garbage_collector
 from chaosctl.support.text import plural, printable
 
 MAX_LOG_LINES = 300
@@ -57,7 +56,6 @@ def render(run: StoredRun, screen: Screen, console: Console, *, show_all: bool =
     console.print(Group("", *command_lines(_commands(run, screen, show_all=show_all))), crop=False)
 
 
-@garbage_collector.paused()
 def print_details(run: StoredRun, console: Console, *, show_all: bool = False) -> None:
     """Print the sections between the screen and the commands, each after an empty line."""
     symbols = symbols_for(console.encoding)

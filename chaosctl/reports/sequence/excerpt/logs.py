@@ -1,9 +1,10 @@
 """Reads the logs around the scope of an excerpt, and finds its evidence, milestones and fault targets in them."""
 
+from array import array
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Sequence, Set
 from functools import cached_property
-from itertools import takewhile
+from itertools import compress, takewhile
 
 from chaosctl.analysis.facts.phases import FaultPeriod
 from chaosctl.faults.node_faults import Operator
@@ -120,30 +121,47 @@ def _decisive_times_ns(recording: Recording, scope: ExcerptScope) -> list[int]:
     evidence = scope.evidence
     if not scope.is_of_failure:
         return []
-    sent: dict[int, tuple[int, int]] = {}  # The time and the cause of each message, by its ID.
-    delivered_ns: dict[int, int] = {}
+    sent, causes, delivered = _ByMessage(), _ByMessage(), _ByMessage()
     held_back: deque[int] = deque(maxlen=MAX_HELD_BACK)
     for row in takewhile(lambda row: row.time <= evidence.last_ns, recording.messages()):
         if row.status == "sent":
-            sent[row.id] = row.time, row.cause
+            sent.add(row.id, row.time)
+            causes.add(row.id, row.cause)
         elif row.status == "delivered":
-            delivered_ns[row.id] = row.time
+            delivered.add(row.id, row.time)
             if row.faults:
                 held_back.append(row.id)
 
-    events = [row for row in recording.events if row.id in evidence.event_ids]
+    events = [row for row in recording.events if row.id in evidence.event_ids] if evidence.event_ids else []
     times_ns = [row.time for row in events]
     for call in evidence.calls.values():
         times_ns += [row.time for row in call.rows]
     message_ids = {*evidence.message_ids, *held_back, *(row.cause for row in events)}
     for _ in range(MAX_DISTANCE + 1):
-        causes = set()
-        for message_id in message_ids & sent.keys():
-            sent_ns, cause = sent[message_id]
-            times_ns += [sent_ns, delivered_ns.get(message_id, sent_ns)]
-            causes.add(cause)
-        message_ids = causes
+        sent_ns = sent.select(message_ids)
+        times_ns += [*sent_ns.values(), *delivered.select(sent_ns.keys()).values()]
+        message_ids = set(causes.select(message_ids).values())
     return times_ns
+
+
+class _ByMessage:
+    """A number for each message of a run. It takes a tenth of the memory of a dict, and is asked only a few times."""
+
+    def __init__(self) -> None:
+        self._pairs = array("q")
+
+    def add(self, message_id: int, number: int) -> None:
+        try:  # noqa: SIM105 - `suppress` is too slow for millions of rows.
+            self._pairs.fromlist([message_id, number])
+        except OverflowError:  # Only a damaged log has such a number.
+            pass
+
+    def select(self, message_ids: Set[int]) -> dict[int, int]:
+        """Return the last number of each of these messages that has one."""
+        if not message_ids:
+            return {}
+        ids, numbers = self._pairs[::2], self._pairs[1::2]
+        return dict(compress(zip(ids, numbers, strict=True), map(message_ids.__contains__, ids)))
 
 
 def _is_trigger(action: Action, fault: FaultPeriod) -> bool:
