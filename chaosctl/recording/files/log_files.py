@@ -8,13 +8,14 @@ A log may come from another machine, so the reader limits how far it expands and
 
 import gzip
 import zlib
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from io import BytesIO
+from itertools import chain, islice
 from pathlib import Path
 from sys import intern
-from typing import Generic, TypeVar
+from typing import Generic, NamedTuple, TypeVar
 
 import msgspec
 
@@ -34,6 +35,10 @@ MAX_EXPANSION = 100
 MIB = 1024 * 1024
 MAX_LINE_BYTES = 64 * MIB
 CHUNK_BYTES = MIB // 4
+LINES_PER_BATCH = 512
+
+INVALID_LINE = (msgspec.MsgspecError, UnicodeDecodeError, RecursionError)
+"""What decoding a line may raise."""
 
 MAX_QUOTED_CHARS = 100
 """How much of an invalid row an error message shows."""
@@ -60,6 +65,15 @@ class StoredRows(Generic[Row]):
 
     def __iter__(self) -> Iterator[Row]:
         return read_rows(self.path, self.row_type)
+
+    __call__ = __iter__  # `Recording.messages` is a function.
+
+
+class LineBatch(NamedTuple):
+    """Consecutive lines of a log, in the current format. The first line of a log has the number 1."""
+
+    first_number: int
+    lines: list[bytes]
 
 
 class GrowingLog(Generic[Row]):
@@ -90,20 +104,40 @@ class GrowingLog(Generic[Row]):
 
 
 def read_rows(path: Path, row_type: type[Row], start: int = 0) -> Iterator[Row]:
-    """Yield the rows of a file in the current format, or none if it does not exist. Raises BadInput for an invalid row.
+    """Return the rows of a file in the current format, or none if it is missing. Raises BadInput at an invalid row.
 
     A truncated last line is skipped. Use `count_rows` to detect it. To get only the rows that were written after a
     flush, pass the size that the file had then as `start`.
     """
+    return decode_batches(path, row_type, read_batches(path, start))
+
+
+def read_batches(path: Path, start: int = 0) -> Iterator[LineBatch]:
+    """Yield the lines of a log, LINES_PER_BATCH at a time. Raises BadInput if it is damaged."""
+    lines = migrate_lines(path, read_lines(path, start))
+    first_number = 1
+    while batch := list(islice(lines, LINES_PER_BATCH)):
+        yield LineBatch(first_number, batch)
+        first_number += len(batch)
+
+
+def decode_batches(path: Path, row_type: type[Row], batches: Iterable[LineBatch]) -> Iterator[Row]:
+    """Like `read_rows`, for these batches of the log."""
     decode = msgspec.json.Decoder(row_type, dec_hook=decode_fault).decode
-    for number, line in enumerate(migrate_lines(path, read_lines(path, start)), 1):
+
+    def rows_of(batch: LineBatch) -> Iterator[list[Row]]:
+        rows: list[Row] = []
         try:
-            row = decode(line)
-        except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
-            if not line.endswith(b"\n"):
-                return
-            raise BadInput([_invalid_row_diagnostic(path, number, line, error)]) from error
-        yield row
+            rows.extend(map(decode, batch.lines))  # It keeps the rows before an invalid one.
+        except INVALID_LINE as error:
+            number, line = batch.first_number + len(rows), batch.lines[len(rows)]
+            yield rows
+            if line.endswith(b"\n"):
+                raise BadInput([_invalid_row_diagnostic(path, number, line, error)]) from error
+        else:
+            yield rows
+
+    return chain.from_iterable(chain.from_iterable(map(rows_of, batches)))
 
 
 def read_operations(path: Path, start: int = 0) -> Iterator[Operation]:

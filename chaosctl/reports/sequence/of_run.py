@@ -50,8 +50,15 @@ MAX_NODES = 7
 def diagram_of(run: StoredRun) -> Diagram | None:
     """Return the diagram of the first failed check or missed threshold, or else of the first fault.
 
-    Return None if there is nothing to draw.
+    Return None if there is nothing to draw. It is built once, for the screen and the report.
     """
+    known: tuple[StoredRun, Diagram | None] | None = run.recording.cache.get(Diagram)
+    if known is None or known[0] is not run:  # `check` judges one recording twice.
+        known = run.recording.cache[Diagram] = run, _build_diagram(run)
+    return known[1]
+
+
+def _build_diagram(run: StoredRun) -> Diagram | None:
     recording = run.recording
     failure = _first_failure(run)
     result = failure.result if failure else None

@@ -78,16 +78,14 @@ def entries_between(
     entries: list[Entry] = []
     skip_from = ENTRIES_BEFORE_SKIPPING
     upcoming = deque(merge_spans(decisive))
-    limit = 2 * MAX_ENTRIES if decisive else MAX_ENTRIES
     for row in rows_in_order(recording, Focus([(start_ns, end_ns), *decisive])):
+        while upcoming and upcoming[0][1] < row.time:
+            upcoming.popleft()
+        limit = 2 * MAX_ENTRIES if upcoming else MAX_ENTRIES
         if row.time > end_ns or len(entries) >= limit:
             break
         if isinstance(row, FaultRow):
             skip_from = max(skip_from, len(entries) + ENTRIES_AFTER_FAULT)
-        while upcoming and upcoming[0][1] < row.time:
-            upcoming.popleft()
-        if len(entries) >= MAX_ENTRIES and not upcoming:
-            break
         is_decisive = bool(upcoming) and upcoming[0][0] <= row.time
         if not is_decisive:
             if row.time < start_ns or len(entries) >= MAX_ENTRIES:
