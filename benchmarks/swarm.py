@@ -23,6 +23,7 @@ from chaosctl.runner.plan import make_plan
 from chaosctl.runner.search_runs import simulate_drawn
 from chaosctl.search.explore import Display, ExploreOptions, explore_nodes
 from chaosctl.search.seed_job import SeedJob, SeedResult, plan_of, run_seed
+from chaosctl.search.sweep.runner import job_of
 
 FOLDER = Path(__file__).parents[1] / "tests" / "mutants" / "slips"
 RAFT_SLIPS = (
@@ -79,12 +80,13 @@ def _search(slip: str, budget_s: float) -> tuple[float, str]:
         patch("chaosctl.search.sweep.runner.time", SimpleNamespace(perf_counter=time.process_time)),
     ):
         options = ExploreOptions(seconds=budget_s)
-        last = explore_nodes(make_plan(experiment, seed=0), options, Path(results), display).results[-1]
+        state = explore_nodes(make_plan(experiment, seed=0), options, Path(results), display)
     cpu_s = time.process_time() - start_s
+    last = state.results[-1]
     if not last.violated:
         return cpu_s, ""
 
-    job = SeedJob(dump(experiment), last.seed, swarm=last.schedule is None, schedule=last.schedule)
+    job = job_of(state, last)
     failed = simulate_drawn(plan_of(job), stated_keys=()).plan.experiment
     twin = simulate(dump(failed), 'system.broken=""', seed=job.seed)
     assert not twin.verdict.violated, f"the correct protocol fails seed {job.seed} of {slip} too"

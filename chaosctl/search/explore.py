@@ -3,7 +3,9 @@
 Each subject names the `Explorer` that makes its runs. That of patterns and nodes is here, and has three parts:
 
 1. A run without faults shows the messages and points at which a fault can be placed.
-2. Single faults at those sites give the simplest counterexamples (`fault_sites.py`).
+2. Single faults at those sites give the simplest counterexamples (`fault_sites.py`). A second run with a contended
+   load adds its sites, because only conflicts make a protocol abort or retry. Each *step*, which is a point or a type
+   of message, gets one fault before any gets a second.
 3. The seeds of a swarm find bugs that need several faults (`swarm/`). They take turns with the single faults, of which
    there may be thousands.
 
@@ -12,9 +14,10 @@ thresholds, only those that forbid damage apply (`kept_thresholds.py`).
 """
 
 import os
-from collections.abc import Callable, Sequence
+from collections import defaultdict
+from collections.abc import Callable, Hashable, Iterable, Sequence
 from dataclasses import dataclass, replace
-from itertools import chain
+from itertools import chain, zip_longest
 from pathlib import Path
 from typing import NamedTuple, get_args
 
@@ -27,10 +30,10 @@ from chaosctl.node.pattern import Tolerated
 from chaosctl.node.seeds import random_stream
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.result import RunResult
-from chaosctl.search.fault_sites import is_tolerated, operator_commands, single_faults
+from chaosctl.search.fault_sites import PlacedFault, is_tolerated, operator_commands, single_faults
 from chaosctl.search.kept_thresholds import accepts_older_winners
 from chaosctl.search.seed_job import SeedJob, plan_of, workers_for
-from chaosctl.search.swarm import has_storms
+from chaosctl.search.swarm import has_storms, with_contention
 from chaosctl.search.sweep import Sweep, SweepOptions
 from chaosctl.search.sweep.runner import SweepRunner
 from chaosctl.support.errors import BadInput
@@ -113,9 +116,10 @@ def explore_nodes(plan: Plan, options: ExploreOptions, results: Path, display: D
     runner = SweepRunner(state, workers_for(plan, results, options.dask, options.workers), results, display.progress)
     with runner.resumable():
         singles = _single_fault_jobs(runner, seconds) if is_simulated else []
+        step_count = len({_fault_of(job).site.step for job in singles})
         if seconds:
             seconds = max(seconds / 2, seconds - state.wall_s)
-        runner.run_seeds(seconds, singles[: options.limit or options.seeds])
+        runner.run_seeds(seconds, singles[: options.limit or options.seeds], urgent_count=step_count)
     _note_coverage(state, plan)
     return state
 
@@ -144,20 +148,49 @@ def _note_coverage(state: Sweep, plan: Plan) -> None:
 
 
 def _single_fault_jobs(runner: SweepRunner, seconds: float | None) -> list[SeedJob]:
-    """Make the run without faults, and return a job for each fault that can be placed in it."""
+    """Make the run without faults, and return a job for each single fault, in the order in which to try them."""
     state = runner.state
-    without_faults = SeedJob(dump(state.experiment), state.experiment.seed or 0, schedule=())
-    runner.run_schedules([without_faults], seconds and seconds / 2)
+    seed = state.experiment.seed or 0
+    state.loads_by_seed[seed] = state.experiment
+    runner.run_schedules([SeedJob(dump(state.experiment), seed, schedule=())], seconds and seconds / 2)
     if not state.with_verdict("pass"):
         state.leave_out("single faults", "they need a passing fault-free run")
         return []
 
+    if contended := with_contention(state.experiment):
+        state.loads_by_seed[seed + 1] = contended
+    jobs = []
+    for load_seed, experiment in state.loads_by_seed.items():
+        jobs += _jobs_at_sites(SeedJob(dump(experiment), load_seed, schedule=()))
+    state.single_fault_count = len(jobs)
+
+    random_stream(seed, "explore").shuffle(jobs)  # A search that stops early samples the whole run.
+    by_step = _grouped(jobs, lambda fault: fault.site.step)
+    return _interleaved(_interleaved(_grouped(step_jobs, lambda fault: fault.action)) for step_jobs in by_step)
+
+
+def _jobs_at_sites(without_faults: SeedJob) -> list[SeedJob]:
+    """Return a job for each tolerated fault that can be placed in this run."""
     plan = plan_of(without_faults)
-    faults = sorted(single_faults(plan))
-    random_stream(without_faults.seed, "explore").shuffle(faults)  # A search that stops early samples the whole run.
-    faults = [fault for fault in faults if is_tolerated(fault, plan.subject)]
-    state.single_fault_count = len(faults)
+    faults = [fault for fault in sorted(single_faults(plan)) if is_tolerated(fault, plan.subject)]
     return [replace(without_faults, schedule=(fault,)) for fault in faults]
+
+
+def _fault_of(job: SeedJob) -> PlacedFault:
+    assert job.schedule, "the job has a single fault"
+    return job.schedule[0]
+
+
+def _grouped(jobs: Iterable[SeedJob], key: Callable[[PlacedFault], Hashable]) -> list[list[SeedJob]]:
+    groups = defaultdict(list)
+    for job in jobs:
+        groups[key(_fault_of(job))].append(job)
+    return list(groups.values())
+
+
+def _interleaved(groups: Iterable[list[SeedJob]]) -> list[SeedJob]:
+    """Return the first job of each group, then the second of each, and so on."""
+    return [job for job in chain.from_iterable(zip_longest(*groups)) if job is not None]
 
 
 def _with_nemeses(plan: Plan) -> Experiment:

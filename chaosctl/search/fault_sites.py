@@ -70,6 +70,11 @@ class FaultSite(NamedTuple):
         return not self.dest
 
     @property
+    def step(self) -> tuple[bool, str]:
+        """The point or the type of message, whatever the nodes and the occurrence."""
+        return self.is_point, self.name
+
+    @property
     def location(self) -> str:
         """The point or the type of message on its link, whatever the occurrence."""
         return f"{self.node}/{self.name}" if self.is_point else f"{self.name} {self.node}->{self.dest}"

@@ -3,6 +3,7 @@
 import json
 import shlex
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 from typer.testing import CliRunner
@@ -13,10 +14,13 @@ from chaosctl.experiment.load import load, load_file
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.patterns.transactions.two_phase_commit import TWO_PHASE_COMMIT
 from chaosctl.runner.catalogue import catalogue
+from chaosctl.runner.plan import make_plan
+from chaosctl.search.explore import ExploreOptions, explore_nodes
 from chaosctl.search.fault_sites import FaultSite, PlacedFault, single_faults
 from chaosctl.search.kept_thresholds import for_chosen_faults
 from chaosctl.search.pool.local import Pool
 from chaosctl.search.seed_job import SeedJob, SeedResult, plan_of, run_seed
+from chaosctl.search.sweep.runner import keep_failures
 from chaosctl.support.errors import BadInput
 from tests.conftest import EXPERIMENTS, text_of
 from tests.mutants.mutant import installed
@@ -74,6 +78,29 @@ def test_seeds_fix_the_work_and_a_pass_counts_the_untried_single_faults(workers)
     assert document["exit_code"] == 0
     assert document["runs"] == {"no fault": 1, "a single fault": 3, "random faults": 3}
     assert document["untried_single_faults"] == len(single_faults(plan_of(workers.jobs[0]))) - 3
+
+
+@pytest.mark.thorough
+def test_each_point_and_type_of_message_gets_a_fault_before_any_gets_a_second(workers):
+    workers.verdict_of = lambda _job: "pass"
+    Path("short.toml").write_text('system.pattern = "tcc"\nduration = "400ms"')
+    explore("short.toml --seeds 1 --limit 100000")
+    steps = [job.schedule[0].site.step for job in workers.jobs if job.schedule]
+    first_round = steps[: len(set(steps))]
+    assert set(first_round) == set(steps)
+
+    usual_steps = {fault.site.step for fault in single_faults(plan_of(workers.jobs[0]))}
+    assert usual_steps < set(first_round)
+    assert (False, "cancel") in set(first_round) - usual_steps, "only a contended load has rejections"
+
+
+@pytest.mark.thorough
+def test_a_failure_under_the_contended_load_is_repeated_with_that_load(workers, tmp_path):
+    workers.verdict_of = lambda job: "fail" if job.schedule and job.seed == 1 else "pass"
+    plan = make_plan(load('system.pattern = "tcc"\nduration = "200ms"', catalogue()), seed=0)
+    state = explore_nodes(plan, ExploreOptions(seeds=1, limit=1000), tmp_path, Mock())
+    [folder] = keep_failures(state, tmp_path).values()
+    assert load_file(folder / "experiment.toml", catalogue()).workload.options["hotspot"] > 0
 
 
 @pytest.mark.thorough
@@ -234,6 +261,13 @@ def test_it_goes_on_until_it_finds_the_expected_failure(broken):
     expect = f'expect={{verdict="fail", violates=["{TWO_PHASE_COMMIT.broken[broken].violates}"]}}'
     # A search extends a run only until some check fails. This grace period is long enough for all checks.
     assert explore(f"{SCRIPTED} --set system.broken={broken} --set grace=3s --set '{expect}'")["exit_code"] == 0
+
+
+@pytest.mark.conformance
+def test_it_finds_a_bug_of_contention_from_a_file_that_names_only_the_pattern():
+    Path("bare.toml").write_text('system.pattern = "tcc"')
+    with installed(next(mutant for mutant in MUTANTS if str(mutant) == "tcc.releases-everything")):
+        assert explore("bare.toml --seeds 100")["exit_code"] == 1
 
 
 def test_an_experiment_that_fails_without_faults_is_not_explored():

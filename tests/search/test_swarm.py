@@ -6,16 +6,20 @@
 from itertools import chain, pairwise
 from random import Random
 
+import msgspec
 import pytest
 
 from chaosctl.experiment.load import load, load_file
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.runner.catalogue import catalogue, load_workload
 from chaosctl.runner.run import run_in_simulation
+from chaosctl.runner.workloads import WORKLOADS
 from chaosctl.search import swarm
 from chaosctl.search.seed_job import SeedJob, plan_of, run_seed
-from chaosctl.search.swarm import draw_plan, offers_of
+from chaosctl.search.swarm import draw_plan, offers_of, with_contention
 from chaosctl.search.swarm.given_faults import vary_faults
+from chaosctl.search.sweep import SweepOptions
+from chaosctl.search.sweep.runner import seed_jobs
 from chaosctl.support.errors import BadInput
 from chaosctl.support.units import NS_PER_MS
 from tests.conftest import EXPERIMENTS, first_of_each_pattern
@@ -322,3 +326,40 @@ def test_an_offer_does_not_override_a_key_that_is_set_to_its_default(monkeypatch
     lossless = load(text, catalogue(), overrides=["network.loss=0%"])
     assert "network.loss" not in offers_of(lossless)
     assert draw_plan(lossless, seed=1).experiment.network.loss == 0
+
+
+# Contended loads.
+
+
+@pytest.mark.parametrize("kind", WORKLOADS)
+def test_a_workload_declares_only_valid_values_for_contention(kind):
+    options = load_workload(kind).Options
+    for name, values in options.contended.items():
+        for value in values:
+            assert getattr(msgspec.convert({name: value}, options), name) == value
+
+
+@pytest.mark.thorough
+def test_some_seeds_have_hot_keys_and_little_money_and_bursts_at_once():
+    experiment = load('system.pattern = "tcc"', catalogue())
+    drawn = [draw_plan(experiment, seed).experiment for seed in range(30)]
+    contended = [each for each in drawn if each.workload.options.get("hotspot")]
+    assert 0 < len(contended) < len(drawn) / 2
+    assert {each.workload.kind for each in contended} == {"bank", "order"}
+    assert all(each.workload.burst > 1 and each.system.options["balance"] <= 40 for each in contended)
+    assert "workload.options.hotspot" in offers_of(experiment)
+
+
+@pytest.mark.thorough
+def test_contention_keeps_what_the_file_sets_even_to_its_default(monkeypatch):
+    monkeypatch.setattr(swarm, "P_CONTENDED", 1)
+    text = """
+    system = { pattern = "tcc", options = { balance = 100 } }
+    workload = { kind = "bank", rate = 7, burst = 1, options = { hotspot = 0.0 } }
+    """
+    experiment = load(text, catalogue())
+    assert with_contention(experiment) is None
+    job = next(seed_jobs(experiment, SweepOptions(0, 1, None, is_exploration=True)))
+    drawn = plan_of(job).experiment
+    assert (drawn.workload.rate, drawn.workload.burst, drawn.workload.options["hotspot"]) == (7, 1, 0)
+    assert drawn.system.options["balance"] == 100

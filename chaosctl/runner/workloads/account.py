@@ -43,6 +43,7 @@ class AccountOptions(WorkloadOptions, frozen=True):
 
     inherited_from_pattern = set_by_pattern = ("balance",)
     exclusive_shares = ("deposits", "reads")
+    contended: ClassVar = {"balance": [2 * MAX_AMOUNT, MAX_AMOUNT]}
 
     deposits: Share = 0.3
     """Fraction of deposits."""

@@ -96,6 +96,7 @@ class BankOptions(WorkloadOptions, frozen=True):
     inherited_from_pattern: ClassVar[tuple[str, ...]] = ("accounts", "balance")
     set_by_pattern = ("balance",)
     needed_handlers: ClassVar = {"guaranteed": "on_guaranteed_transfer"}
+    contended: ClassVar = {"hotspot": [0.8, 1.0], "balance": [2 * MAX_AMOUNT, MAX_AMOUNT, MAX_AMOUNT // 2]}
 
     accounts: Annotated[int, msgspec.Meta(ge=2, le=MAX_COUNT)] = 10
     """Number of accounts. Default: as many as the pattern has."""
@@ -197,6 +198,7 @@ class OrderOptions(WorkloadOptions, frozen=True):
     """What customers c0, c1, ... do with the items i0, i1, ..."""
 
     inherited_from_pattern: ClassVar[tuple[str, ...]] = ("items", "customers")
+    contended: ClassVar = {"hotspot": [0.8, 1.0], "customers": [40, 4]}  # The stock runs out first, or the money.
 
     items: Count = 5
     """Number of items. Default: as many as the pattern has."""

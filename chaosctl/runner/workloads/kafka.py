@@ -23,7 +23,7 @@ from collections import Counter
 from collections.abc import Iterable
 from itertools import count, islice
 from random import Random
-from typing import Any
+from typing import Any, ClassVar
 
 from chaosctl.recording.semantics import Semantics
 from chaosctl.runner.workloads.workload import (
@@ -61,6 +61,8 @@ Log = list[list[Any]]
 
 class KafkaOptions(WorkloadOptions, frozen=True):
     """What clients do."""
+
+    contended: ClassVar = {"keys": [1]}
 
     keys: Count = 4
     """Number of logs in use at the same time."""

@@ -41,6 +41,7 @@ class KeyValueOptions(WorkloadOptions, frozen=True):
     exclusive_shares = ("reads", "cas", "deletes")
     needed_handlers: ClassVar = {"deletes": "on_delete"}
     has_value_size = True
+    contended: ClassVar = {"keys": [1]}
 
     keys: Count = 5
     """Number of keys that clients compete for."""

@@ -37,6 +37,8 @@ INCREMENTS = (-2, -1, 1, 2, 3)
 class MergeableOptions(WorkloadOptions, frozen=True):
     """What clients do. All other operations are changes."""
 
+    contended: ClassVar = {"keys": [1]}
+
     keys: Count = 3
     """Number of keys."""
     reads: Share = 0.4

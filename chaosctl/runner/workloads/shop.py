@@ -40,6 +40,7 @@ class ShopOptions(WorkloadOptions, frozen=True):
     """What customers do. One operation in five tracks an order, and all others browse."""
 
     inherited_from_pattern: ClassVar[tuple[str, ...]] = ("items",)
+    contended: ClassVar = {"items": [1, 2], "orders": [0.6]}
 
     items: Count = 5
     """Number of items. Default: as many as the pattern has."""
