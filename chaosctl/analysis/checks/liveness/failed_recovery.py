@@ -192,6 +192,9 @@ def _symptom_text(recording: Recording, outage: NotRecovered, worst: Unavailable
     match worst.symptom:
         case "fails":
             operation = f"the final {worst.kind}" if worst.is_final else worst.kind
+            if not (worst.is_final or worst.key):  # Naming only one kind would suggest that the others work.
+                failing = (other for other in outage.unserved if (other.node, other.key) == (worst.node, ""))
+                operation = " and ".join(dict.fromkeys(other.kind for other in failing if other.symptom == "fails"))
             if worst.key:
                 operation += f" of {_object_name(recording, worst.key)}"
             return f"{nodes} remained unavailable for {operation}"
