@@ -30,9 +30,9 @@ def hashable(value: Any) -> Any:
     return value
 
 
-def is_same(one: Any, other: Any) -> bool:
-    """Return whether two values from JSON have the same `hashable`. Equal text shows that much faster."""
-    return msgspec.json.encode(one) == msgspec.json.encode(other) or hashable(one) == hashable(other)
+def is_same_json(one: bytes, other: bytes) -> bool:
+    """Return whether two JSON texts have equal values. A check keeps many values as text, which takes less memory."""
+    return one == other or hashable(msgspec.json.decode(one)) == hashable(msgspec.json.decode(other))
 
 
 def hashable_set(values: list[Any]) -> set[Hashable]:

@@ -142,7 +142,9 @@ def decode_batches(path: Path, row_type: type[Row], batches: Iterable[LineBatch]
 
 def read_operations(path: Path, start: int = 0) -> Iterator[Operation]:
     """Like `read_rows`, but equal names become one string. Separate copies would take almost half of the memory."""
+    no_refusals: dict[str, int] = {}
     for row in read_rows(path, Operation, start):
+        row.refused_by = row.refused_by or no_refusals
         row.f = intern(row.f)
         row.node = intern(row.node)
         row.client = intern(row.client)
