@@ -116,10 +116,9 @@ def explore_nodes(plan: Plan, options: ExploreOptions, results: Path, display: D
     runner = SweepRunner(state, workers_for(plan, results, options.dask, options.workers), results, display.progress)
     with runner.resumable():
         singles = _single_fault_jobs(runner, seconds) if is_simulated else []
-        step_count = len({_fault_of(job).site.step for job in singles})
         if seconds:
             seconds = max(seconds / 2, seconds - state.wall_s)
-        runner.run_seeds(seconds, singles[: options.limit or options.seeds], urgent_count=step_count)
+        runner.run_seeds(seconds, singles[: options.limit or options.seeds], urgent_count=_step_count(singles))
     _note_coverage(state, plan)
     return state
 
@@ -179,6 +178,10 @@ def _jobs_at_sites(without_faults: SeedJob) -> list[SeedJob]:
 def _fault_of(job: SeedJob) -> PlacedFault:
     assert job.schedule, "the job has a single fault"
     return job.schedule[0]
+
+
+def _step_count(jobs: Iterable[SeedJob]) -> int:
+    return len({_fault_of(job).site.step for job in jobs})
 
 
 def _grouped(jobs: Iterable[SeedJob], key: Callable[[PlacedFault], Hashable]) -> list[list[SeedJob]]:

@@ -55,6 +55,20 @@ TCC = (
         check="no-dangling-reservations",
         schedule="tcc/short-of-money",
     ),
+    # A Confirm or Cancel also releases what other transactions have reserved on the account.
+    Mutant(
+        pattern="tcc",
+        name="releases-everything",
+        edits=(
+            Edit(
+                "Reservations.release",
+                old='await transaction.put(f"reserved/{account}", reserved + min(change, 0))',
+                new='await transaction.put(f"reserved/{account}", 0 if change < 0 else reserved)',
+            ),
+        ),
+        check="no-dangling-reservations",
+        schedule="tcc/overlapping-withdrawals",
+    ),
     # Any reservation blocks the whole account.
     Mutant(
         pattern="tcc",
