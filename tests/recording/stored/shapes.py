@@ -46,6 +46,7 @@ from chaosctl.recording.migration import FORMAT_VERSION
 from chaosctl.recording.recording import INFO_GROUPS, RunInfo
 from chaosctl.recording.records import EventRow, MessageRow, Operation
 from chaosctl.runner.journaling.run_folder import RunDocument
+from chaosctl.search.review.document import ReviewDocument
 from chaosctl.search.sweep.document import MetricSpread
 from chaosctl.support.registry import load
 
@@ -71,6 +72,7 @@ DOCUMENTS = {
     "sweep.json: metrics": MetricSpread,
     "verify.json": VerifyDocument,
     "compare.json": CompareDocument,
+    "review.json": ReviewDocument,
     "search.json": Search,
     "explore.json": ApplicationExploration,
 }

@@ -1,0 +1,135 @@
+"""The document of a design review, which is saved as review.json. Reports only word it.
+
+A review has a row for each *design* and a column for each *fault*. A *cell* is one design under one fault, at the
+fault's real duration. Times are in seconds, unless a name says otherwise.
+"""
+
+from typing import Literal, NotRequired, TypedDict
+
+REVIEW_FILE = "review.json"
+
+LOSS_TIME = "loss-time"
+"""The name of the harm that lasts from the first lost write to the last. Every other harm is named after its metric."""
+
+CellVerdict = Literal["pass", "fail", "unknown"]
+
+
+class Estimate(TypedDict):
+    """The least and the most that a value may be. Where an estimate may be None, that means "unknown"."""
+
+    low: float
+    high: float | None
+    """None if `low` is only a lower bound."""
+
+
+class Harm(TypedDict):
+    """For how long one occurrence of a fault does one kind of harm."""
+
+    name: str
+    """A metric, such as "downtime", "in-doubt-time" or "convergence-time", or else `LOSS_TIME`."""
+    seconds: Estimate | None
+    """None if the runs do not agree. With a `low` of 0, the runs have seen no such harm."""
+    regions: list[str]
+    """The regions whose clients suffer for this long. It is empty if all regions do, or if the harm has no region."""
+    grows: bool
+    """Whether it lasts longer if the fault, the operator's delay or a long option does."""
+
+
+class CellThreshold(TypedDict):
+    """One threshold of the budget, for the worst region and the real duration."""
+
+    text: str
+    metric: str
+    result: CellVerdict
+
+
+class ReviewCell(TypedDict):
+    """One design under one fault. With several seeds, it is that of the worst one."""
+
+    design: str
+    fault: str
+    verdict: CellVerdict
+    why: str
+    """One sentence on why the verdict is not "pass", or else empty."""
+    failed_checks: list[str]
+    thresholds: list[CellThreshold]
+    harms: list[Harm]
+    """The first one is "downtime". It is empty if the cell could not be simulated."""
+    failing_share: float
+    """The ratio of all clients' requests that keep failing while the fault lasts, in its worst long stretch."""
+    is_partial_outage: bool
+    """Whether requests keep failing although no region stays down, so that "downtime" does not show it."""
+    bad_minutes: Estimate | None
+    """Of one occurrence: the failed requests, divided by the requests of a minute."""
+    lost_writes: Estimate | None
+    """Of one occurrence. A projected count is rough, so only its first digit means something."""
+    operator_command: str
+    """What the operator did after `operator_delay`, such as "promote". It is empty if no operator acted."""
+    simulated_s: list[float]
+    """For how long the fault lasted in the runs, in ascending order."""
+    is_projected: bool
+    """False if a run had the real length, so that all values are measured."""
+    seed: int
+    file: str
+    """The experiment file of the run that shows this cell best, relative to the review's folder."""
+    command: str
+    """The command that repeats that run."""
+    run: str
+    """The folder of that run, relative to the review's folder. It is empty unless the run was recorded."""
+
+
+class Year(TypedDict):
+    """What a design costs in a year. With several seeds, it is their mean. An unknown cell makes it a lower bound."""
+
+    bad_minutes: Estimate
+    lost_writes: Estimate
+    harms_s: dict[str, Estimate]
+    """The sum of each harm, by its name."""
+
+
+class ReviewedDesign(TypedDict):
+    """One row."""
+
+    name: str
+    pattern: str
+    verdict: CellVerdict
+    """The worst of its cells. A design meets the budget if this is "pass"."""
+    operator_delay_s: float | None
+    cells: list[ReviewCell]
+    """One for each of the review's faults, in their order."""
+    year: Year
+
+
+class ReviewedFault(TypedDict):
+    """One column."""
+
+    name: str
+    kind: str
+    per_year: float
+    duration_s: float
+    is_harmless: bool
+    """Whether every design passes, without an outage, a failed request or a lost write, and no harm grows."""
+
+
+class ReviewDocument(TypedDict):
+    """The output of `compare --json` for a file whose faults have `per_year`."""
+
+    schema: int
+    name: str
+    verdict: CellVerdict
+    """The best of the designs' verdicts: a review passes if some design meets the budget."""
+    exit_code: int
+    is_interrupted: bool
+    """After Ctrl-C, the cells that had not finished are unknown."""
+    first_seed: int
+    seeds: int
+    budget: list[str]
+    """The thresholds, as the file has them."""
+    faults: list[ReviewedFault]
+    designs: list[ReviewedDesign]
+    two_faults_s: float
+    """For how long two faults are expected to overlap in a year. No cell includes that time."""
+    folder: str
+    headline: NotRequired[str]
+    answer: NotRequired[str]
+    """What the screen says below its `headline`."""
