@@ -10,6 +10,7 @@ import pytest
 from chaosctl.node.messages import RpcError
 from chaosctl.patterns.replication.key_value import Write, WriteOk
 from chaosctl.patterns.replication.primary_backup import (
+    PRIMARY_BACKUP,
     Announce,
     Discarded,
     Entry,
@@ -177,3 +178,37 @@ def test_only_manual_failover_promises_one_primary_in_a_partition(failover, is_s
     plan = plan_of('system.pattern = "primary-backup"', overrides=[f"system.options.failover={failover}"])
     assert ("election-safety" in plan.subject.with_own_checks([])) == is_safe
     assert ("partition" in plan.subject.tolerates) == is_safe
+
+
+# An operator ends an outage.
+
+PAIR = """
+duration = "2s"
+system = { pattern = "primary-backup", nodes = 2 }
+workload = { rate = 20, timeout = "200ms" }
+"""
+
+
+@pytest.mark.trio
+@pytest.mark.parametrize("node", NODES)
+async def test_no_server_drops_a_backup_that_it_has_not_heard_since_its_start(node):
+    role, _ = await start_server(node)
+    await role.on_operator("drop-backup", {})
+    assert role.view == FIRST_VIEW
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(("crashed", "survivor", "command"), [("n1", "n2", "promote"), ("n2", "n1", "drop-backup")])
+def test_declared_command_ends_the_outage_and_the_crashed_copy_rejoins(crashed, survivor, command, simulate):
+    targets = dict(PRIMARY_BACKUP.outage_commands({"server": ["n1", "n2"]}))
+    faults = with_faults(
+        {"kind": "crash", "target": crashed, "at": "300ms", "duration": "1s"},
+        {"kind": "operator", "command": command, "target": targets[command], "at": "700ms"},
+        # Only a copy that has rejoined can be promoted, and it must have the writes that it missed.
+        {"kind": "operator", "command": "promote", "target": crashed, "at": "1700ms"},
+    )
+    run = simulate(PAIR, overrides=[faults])
+    assert run.verdict == "pass", run.why
+    assert [event["node"] for event in run.events("backup_dropped")] == [survivor, crashed]
+    assert run.metric("downtime") < 0.7
+    assert run.metric("lost-writes") == 0

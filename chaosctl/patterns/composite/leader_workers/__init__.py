@@ -18,13 +18,14 @@ The leader and its standbys all have the role *supervisor*. The three roles are 
 arbiter.py. leader.py is what a supervisor does while it leads, and protocol.py shows the way of a task.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
 
 from chaosctl.node.challenge import CardLine, Challenge, Played, Remedy
 from chaosctl.node.pattern import (
     CRASH_RECOVERY,
     STANDBY_WORDS,
     AlwaysResponding,
+    OutageCommand,
     Pattern,
     Placement,
     Variants,
@@ -41,6 +42,13 @@ def place_roles(nodes: list[str]) -> Placement:
     # With fewer than three nodes, none is left to be a worker, so the last node is one too.
     workers = nodes[2:] if len(nodes) > 2 else nodes[-1:]
     return {"supervisor": nodes[:2], "worker": workers, "arbiter": nodes}
+
+
+def outage_commands(placement: Mapping[str, Sequence[str]]) -> list[OutageCommand]:
+    """Return the promotion, if there is a standby. A leader needs no command to drop a standby that has failed."""
+    if len(placement["supervisor"]) == 1:
+        return []
+    return [OutageCommand("promote", target="standby")]
 
 
 def fate_of_tasks(played: Played) -> Iterator[CardLine]:
@@ -71,6 +79,7 @@ LEADER_WORKERS = Pattern(
     },
     failover_group=lambda placement: placement["supervisor"],
     target_words=STANDBY_WORDS,
+    outage_commands=outage_commands,
     cost_metrics={"failover-time": "from a fault to the next leader", "duplicate-executions": "extra runs of a task"},
     options=LeaderWorkersOptions,
     placement=place_roles,
