@@ -20,7 +20,7 @@ from chaosctl.applications.reference.comparison import Mismatch, tables_of
 from chaosctl.applications.reference.names import differing_names, is_inside, name_of, outermost, rows_that_differ_in
 
 
-class Review(NamedTuple):
+class UndeclaredDifference(NamedTuple):
     """A difference in undeclared data."""
 
     anomaly: TrialAnomaly
@@ -36,7 +36,7 @@ class Review(NamedTuple):
         return self.choices[0]
 
 
-def find_review(anomaly: TrialAnomaly, analysis: TrialAnalysis) -> Review | None:
+def find_review(anomaly: TrialAnomaly, analysis: TrialAnalysis) -> UndeclaredDifference | None:
     """Return the undeclared part of an anomaly, or None if the user has nothing to review in it."""
     if anomaly.type in invariants.DIFFERENCES_FROM_ENDING:
         return _review_of_own_work(analysis)
@@ -45,7 +45,7 @@ def find_review(anomaly: TrialAnomaly, analysis: TrialAnalysis) -> Review | None
         return None
     # Chance often explains a weak anomaly, so it fails only in data that the user has declared by name.
     names = _undeclared(anomaly.names(analysis.comparison), anomaly.rows, analysis, by_name=anomaly.type.is_weak)
-    return Review(anomaly, [names]) if names else None
+    return UndeclaredDifference(anomaly, [names]) if names else None
 
 
 def columns_for_faults(rows: Mismatch, reference: ReferenceBehavior) -> dict[str, str]:
@@ -83,7 +83,7 @@ class _Explanation(NamedTuple):
         return still_differs, tables_with_more_rows + tables_with_fewer_rows, len(self.names), tables_with_fewer_rows
 
 
-def _review_of_own_work(analysis: TrialAnalysis) -> Review | None:
+def _review_of_own_work(analysis: TrialAnalysis) -> UndeclaredDifference | None:
     """Return the review of a difference in the request's own data, or None if there is no undeclared part.
 
     We try to explain the trial by each ending, and keep the explanations that ignore least. The closest ending alone
@@ -101,7 +101,7 @@ def _review_of_own_work(analysis: TrialAnalysis) -> Review | None:
     if not best.names:
         return None
     anomaly = invariants.difference_from(best.diff, analysis)._replace(other_endings=[each.diff for each in others])
-    return Review(anomaly, [each.names for each in narrowest])
+    return UndeclaredDifference(anomaly, [each.names for each in narrowest])
 
 
 def _explain(diff: EndingDiff, analysis: TrialAnalysis) -> _Explanation:
