@@ -70,7 +70,8 @@ SYNONYMS = {
     "latency-p95": "p95 p95-latency",
     "latency-p99": "p99 p99-latency tail-latency",
     "convergence-time": "replication-lag catch-up-time inconsistency-window",
-    "in-doubt-time": "blocked-time blocking-time lock-time",
+    "in-doubt-time": "blocked-time blocking-time",
+    "lock-hold-time": "lock-time",
     "time-to-consensus": "decision-time",
     # Checks, broken variants, and stems of experiments.
     "idempotency": "exactly-once",

@@ -67,6 +67,14 @@ class AcceptedTransfer(TransactionEvent):
 # Participants.
 
 
+class RowsLocked(TransactionEvent):
+    """A participant has locked the rows of its branch, and keeps them locked while it waits for the coordinator."""
+
+
+class WorkUndone(TransactionEvent):
+    """A participant rolled its branch back before it had prepared."""
+
+
 class Prepared(TransactionEvent):
     """A participant is ready to commit its branch."""
 

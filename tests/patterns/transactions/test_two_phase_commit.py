@@ -327,3 +327,17 @@ def test_operator_decides_nothing_that_the_manager_has_ended_meanwhile(simulate_
         overrides=[with_script(transfer(10), transfer(10, source="a2", dest="a3"))],
     )
     assert len(run.events("heuristic_decision")) == 1
+
+
+@pytest.mark.parametrize(
+    ("point", "locked_s"),
+    [
+        (BEFORE_DECISION, 0.6),  # Until the manager is back.
+        ("n1/transaction-manager.reply.prepare:pre", 0.2),  # Until a `vote_timeout` for each participant is over.
+        ("n2/resource-manager.prepare:post", 0.6),  # The locks of a prepared participant survive its crash.
+        ("n2/resource-manager.prepare:pre", 0.1),  # Other locks do not, and n3 keeps its own until the vote times out.
+    ],
+)
+def test_a_crash_keeps_rows_locked_only_after_the_prepare(point, locked_s, simulate_transfer):
+    run = simulate_transfer(crash_at(point, restart_after="600ms"))
+    assert run.metric("lock-hold-time") == pytest.approx(locked_s, abs=0.07)
