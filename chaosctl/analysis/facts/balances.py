@@ -24,6 +24,7 @@ from chaosctl.recording.calls import Call, calls_of
 from chaosctl.recording.event_types.transactions import Committed, Effects, TransactionEvent
 from chaosctl.recording.events import events_of, group_by_node
 from chaosctl.recording.recording import Recording, cached_per_recording
+from chaosctl.support.grouping import grouped
 
 Legs = tuple[tuple[str, int], ...]
 """The (account, change) pairs of a transfer or an order, sorted by account.
@@ -214,10 +215,7 @@ def transfer_calls(recording: Recording) -> list[Call]:
 
 def calls_by_legs(recording: Recording) -> defaultdict[Legs, list[Call]]:
     """Group transfers and orders by their legs. The history has no `gid`, so equal requests cannot be told apart."""
-    calls: defaultdict[Legs, list[Call]] = defaultdict(list)
-    for call in transfer_calls(recording):
-        calls[legs_of(call)].append(call)
-    return calls
+    return grouped(transfer_calls(recording), legs_of)
 
 
 def transfer_of(call: Call) -> RequestedTransfer:

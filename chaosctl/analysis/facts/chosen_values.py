@@ -15,6 +15,7 @@ from chaosctl.recording.event_types.consensus import Accepted, Ballot, Promised,
 from chaosctl.recording.event_types.runner import Started
 from chaosctl.recording.events import events_of
 from chaosctl.recording.recording import Recording
+from chaosctl.support.grouping import first_of_each
 from chaosctl.support.units import NS_PER_S
 
 SINGLE_DECREE = "consensus"
@@ -39,10 +40,8 @@ def first_choices(recording: Recording) -> list[list[Accepted]]:
     """Return the first quorum of each value of single-decree Paxos, in order of time. Only a bug gives a second."""
     if not is_single_decree(recording):
         return []
-    by_value: dict[Hashable, list[Accepted]] = {}
-    for quorum in sorted(choosing_quorums(recording), key=lambda quorum: quorum[-1].time):
-        by_value.setdefault(hashable(quorum[0].value), quorum)
-    return list(by_value.values())
+    by_time = sorted(choosing_quorums(recording), key=lambda quorum: quorum[-1].time)
+    return list(first_of_each(by_time, lambda quorum: hashable(quorum[0].value)).values())
 
 
 def advice_for_open_decision(row: FaultRow) -> str:

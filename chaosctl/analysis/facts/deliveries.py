@@ -32,6 +32,7 @@ from chaosctl.recording.event_types.transactions import (
 )
 from chaosctl.recording.events import events_of, group_by_node
 from chaosctl.recording.recording import Recording, cached_per_recording
+from chaosctl.support.grouping import first_of_each
 
 
 class _MessageAtNode(NamedTuple):
@@ -96,9 +97,8 @@ def first_deliveries(recording: Recording) -> list[FirstDelivery]:
 @cached_per_recording
 def acknowledged_messages(recording: Recording) -> list[AcknowledgedMessage]:
     """Return each acknowledged message once, in the order of acknowledgement."""
-    acknowledgements: dict[_MessageAtNode, MessageAcknowledged] = {}
-    for event in events_of(recording, MessageAcknowledged):
-        acknowledgements.setdefault(_MessageAtNode(event.message, event.consumer), event)
+    events = events_of(recording, MessageAcknowledged)
+    acknowledgements = first_of_each(events, lambda event: _MessageAtNode(event.message, event.consumer))
     if not acknowledgements:
         return []
 

@@ -29,6 +29,7 @@ from chaosctl.recording.event_types.runner import Exited, Ready, Started
 from chaosctl.recording.events import events_of
 from chaosctl.recording.recording import Recording, cached_per_recording
 from chaosctl.recording.spans import Span, merge_spans
+from chaosctl.support.grouping import grouped
 from chaosctl.support.units import END_OF_TIME, NS_PER_S, to_ns
 
 MAX_EXTENSION_NS = 2 * NS_PER_S
@@ -154,9 +155,7 @@ def _unanswered_acquires(recording: Recording) -> Iterator[_Unanswered]:
     faults = Phases.of(recording).faults
     fault_spans = tuple(merge_spans((fault.start_ns, fault.end_ns + lingering_ns(fault.row)) for fault in faults))
     grants = successful_calls(recording, "acquire")
-    releases: dict[str, list[Call]] = {}
-    for release in filter(says_owner_is_gone, calls_of(recording, "release")):
-        releases.setdefault(owner_of(release), []).append(release)
+    releases = grouped(filter(says_owner_is_gone, calls_of(recording, "release")), owner_of)
     for call in calls_of(recording, "acquire"):
         if call.outcome == "info":
             # A fault may hold the acquire back until it ends, and an earlier release would then free nothing.

@@ -7,6 +7,7 @@ an acquire that succeeded. The *lease* is the time after which a grant expires.
 from chaosctl.node.messages import ErrorCode, error_name
 from chaosctl.recording.calls import Call, calls_of, successful_calls
 from chaosctl.recording.recording import Recording
+from chaosctl.support.grouping import first_of_each
 from chaosctl.support.units import END_OF_TIME, NS_PER_S
 
 NOT_HOLDER_ERRORS = {error_name(code) for code in (ErrorCode.PRECONDITION_FAILED, ErrorCode.KEY_DOES_NOT_EXIST)}
@@ -34,11 +35,8 @@ def first_releases(recording: Recording) -> dict[str, Call]:
     A release that failed because the service was unavailable, or because of a conflict, never reached the lock. A
     release that failed because its owner did not hold the lock did reach it.
     """
-    releases: dict[str, Call] = {}
-    for call in calls_of(recording, "release"):
-        if call.outcome != "fail" or says_owner_is_gone(call):
-            releases.setdefault(owner_of(call), call)
-    return releases
+    releases = [call for call in calls_of(recording, "release") if call.outcome != "fail" or says_owner_is_gone(call)]
+    return first_of_each(releases, owner_of)
 
 
 def says_owner_is_gone(release: Call) -> bool:

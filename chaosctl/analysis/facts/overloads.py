@@ -16,9 +16,9 @@ A fault makes operations fail too. So if an unserved operation met a fault, we b
 was long enough to explain the failure.
 """
 
-from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from math import sqrt
+from operator import attrgetter
 from typing import NamedTuple, Self
 
 from chaosctl.analysis.facts.phases import Phases
@@ -28,6 +28,7 @@ from chaosctl.recording.event_types.runner import CpuUsed
 from chaosctl.recording.events import events_of
 from chaosctl.recording.recording import Recording, cached_per_recording
 from chaosctl.recording.spans import Span, merge_spans, overlapping_spans
+from chaosctl.support.grouping import grouped
 from chaosctl.support.units import to_ns
 
 SATURATED_SHARE = 0.95
@@ -116,9 +117,7 @@ def _saturations(recording: Recording) -> Iterator[list[CpuUsed]]:
     A saturation continues across a break that is shorter than a client timeout. An overloaded leader, for example, may
     be idle for a moment during an election.
     """
-    samples_by_node: defaultdict[str, list[CpuUsed]] = defaultdict(list)
-    for sample in events_of(recording, CpuUsed):
-        samples_by_node[sample.node].append(sample)
+    samples_by_node = grouped(events_of(recording, CpuUsed), attrgetter("node"))
 
     timeout_ns = to_ns(recording.info.timeout)
     for samples in samples_by_node.values():

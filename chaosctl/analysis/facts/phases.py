@@ -25,6 +25,7 @@ from chaosctl.faults.row import FaultRow
 from chaosctl.recording.events import last_event_ns
 from chaosctl.recording.recording import Recording
 from chaosctl.recording.spans import Span, merge_spans
+from chaosctl.support.grouping import grouped
 from chaosctl.support.units import END_OF_TIME
 
 PhaseName = Literal["all", "before", "faults", "after"]
@@ -121,15 +122,12 @@ class Phases(msgspec.Struct, frozen=True):
         homes = (*recording.info.nodes, *recording.info.regions)
         planned_duration_ns = recording.info.load_end_ns or end_ns
         repairs_ns = [min(fault.end_ns, end_ns) for fault in faults if fault.is_cut_short]
-        faults_by_scheduled_ns = defaultdict(list)
-        for fault in faults:
-            faults_by_scheduled_ns[fault.row.scheduled_ns].append(fault)
         return cls(
             duration_ns=min(planned_duration_ns, end_ns),  # An interrupted run may end earlier.
             end_ns=end_ns,
             repair_ns=min(repairs_ns, default=None),
             faults=tuple(faults),
-            faults_by_scheduled_ns=faults_by_scheduled_ns,
+            faults_by_scheduled_ns=grouped(faults, attrgetter("row.scheduled_ns")),
             fault_spans=tuple(merge_spans((fault.start_ns, fault.end_ns) for fault in faults)),
             sides=tuple(sides),
             sides_by_node={home: [side for side in sides if home in side.homes] for home in homes},

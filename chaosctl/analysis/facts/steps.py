@@ -1,5 +1,6 @@
 """The steps of a stepwise run as they happened. Each is one fault or a pair, and the wait for recovery after it."""
 
+from itertools import chain
 from typing import NamedTuple
 
 from chaosctl.analysis.facts.phases import FaultPeriod, Phases
@@ -40,9 +41,7 @@ def first_tries(recording: Recording) -> set[str]:
 
     If the run was interrupted, the step that was under way might have been repeated too, unless it is a repetition.
     """
-    names: set[str] = set()
-    for event in events_of(recording, StepRepeated):
-        names.update(event.faults)
+    names = set(chain.from_iterable(event.faults for event in events_of(recording, StepRepeated)))
     if recording.complete:
         return names
 

@@ -5,7 +5,6 @@ customer's read is current if the stock had that level at some moment of the rea
 """
 
 from bisect import bisect_left, bisect_right
-from collections import defaultdict
 from itertools import pairwise
 from operator import attrgetter
 from typing import NamedTuple
@@ -13,6 +12,7 @@ from typing import NamedTuple
 from chaosctl.recording.event_types.transactions import Sold, Stocked, StockEvent
 from chaosctl.recording.events import events_of
 from chaosctl.recording.recording import Recording
+from chaosctl.support.grouping import grouped
 
 
 class StockLevel(NamedTuple):
@@ -28,9 +28,8 @@ StockItem = tuple[str, int]
 
 def stock_levels(recording: Recording) -> dict[StockItem, list[StockLevel]]:
     """Return the levels of each item of each stock in order of time."""
-    changes: defaultdict[StockItem, list[StockEvent]] = defaultdict(list)
-    for event in sorted(events_of(recording, Stocked, Sold), key=attrgetter("time")):
-        changes[event.node, event.item].append(event)
+    by_time = sorted(events_of(recording, Stocked, Sold), key=attrgetter("time"))
+    changes = grouped(by_time, attrgetter("node", "item"))
     return {key: _levels_from(events, recording.info.end_ns) for key, events in changes.items()}
 
 

@@ -8,9 +8,9 @@ A *monitor* is a node that runs a failure detector. It *suspects* a node that se
                          a mistake    suspecting, rightly at first
 """
 
-from collections import defaultdict
 from collections.abc import Iterator
 from itertools import product, zip_longest
+from operator import attrgetter
 
 import msgspec
 
@@ -19,6 +19,7 @@ from chaosctl.recording.event_types.consensus import Suspected, SuspicionChange,
 from chaosctl.recording.events import events_of
 from chaosctl.recording.recording import Recording
 from chaosctl.recording.spans import Span, intersect_spans, subtract_spans
+from chaosctl.support.grouping import grouped
 
 
 class Watch(msgspec.Struct, frozen=True):
@@ -43,9 +44,7 @@ class Watch(msgspec.Struct, frozen=True):
 def watches_of(recording: Recording) -> list[Watch]:
     """Pair each node with the role `monitor` with every other node that has the role `watched`."""
     placement = recording.info.placement
-    changes: defaultdict[tuple[str, str], list[SuspicionChange]] = defaultdict(list)  # By monitor and watched node.
-    for change in events_of(recording, Suspected, Trusted):
-        changes[change.node, change.of].append(change)
+    changes = grouped(events_of(recording, Suspected, Trusted), attrgetter("node", "of"))
 
     watches = []
     for monitor, watched in product(placement.get("monitor", ()), placement.get("watched", ())):

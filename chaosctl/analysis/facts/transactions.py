@@ -12,6 +12,7 @@ from its prepare until it commits or aborts.
 from bisect import bisect_left
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from itertools import chain
 from typing import NamedTuple
 
 import msgspec
@@ -107,10 +108,7 @@ class DistributedTransaction(msgspec.Struct):
 
     def events_of_type(self, event_type: type[E]) -> list[E]:
         """Return the events of one type from all branches."""
-        events = []
-        for branch in self.branches.values():
-            events += branch.events_of_type(event_type)
-        return events
+        return list(chain.from_iterable(branch.events_of_type(event_type) for branch in self.branches.values()))
 
     @property
     def is_committed(self) -> bool:
@@ -164,10 +162,7 @@ def transactions_of(recording: Recording) -> dict[str, DistributedTransaction]:
 
 def branches_of(recording: Recording) -> list[Branch]:
     """Return the branches of all transactions."""
-    branches: list[Branch] = []
-    for transaction in transactions_of(recording).values():
-        branches += transaction.branches.values()
-    return branches
+    return list(chain.from_iterable(each.branches.values() for each in transactions_of(recording).values()))
 
 
 @cached_per_recording

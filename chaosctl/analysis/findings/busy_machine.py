@@ -25,6 +25,7 @@ For checks that wait for something to happen, `time_lost_ns` tells how much of a
 """
 
 from collections.abc import Iterable
+from itertools import chain
 
 from chaosctl.recording.event_types.runner import MachineBusy, MessagesLate, RateNotKept
 from chaosctl.recording.events import events_of
@@ -57,10 +58,7 @@ Delay = tuple[float, float]
 
 def delays_of(recording: Recording) -> list[Delay]:
     """Return all delays that the runner has recorded."""
-    delays: list[Delay] = []
-    for event in events_of(recording, MachineBusy):
-        delays += event.delays
-    return delays
+    return list(chain.from_iterable(event.delays for event in events_of(recording, MachineBusy)))
 
 
 def time_lost_ns(recording: Recording, start_ns: int, end_ns: int, min_delay_ns: float = 0) -> int:

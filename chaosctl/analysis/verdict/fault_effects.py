@@ -5,8 +5,8 @@ For example:
     Fault "loss" had no effect: it affected no node and no message. Raise its probability.
 """
 
-from collections import defaultdict
 from collections.abc import Iterator
+from operator import attrgetter
 
 from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.facts.chosen_values import (
@@ -29,6 +29,7 @@ from chaosctl.recording.calls import calls_of
 from chaosctl.recording.event_types.runner import FileDamaged, NoFileDamaged, NotTried
 from chaosctl.recording.events import events_of, was_emitted
 from chaosctl.recording.recording import Recording, traffic_of
+from chaosctl.support.grouping import grouped
 
 MISSED_CALLS = {
     "slow": (
@@ -104,12 +105,8 @@ def _missing_ballot(recording: Recording) -> Iterator[CoverageGap]:
 def _tried_faults(recording: Recording) -> dict[str, _FaultHistory]:
     """Return each fault by its name, without the disk faults that the report lists as not tried."""
     not_tried = {event.fault for event in events_of(recording, NotTried)}
-    rows_by_fault: dict[str, list[FaultRow]] = defaultdict(list)
-    for row in recording.faults:
-        if isinstance(row.fault, Disk) and row.name in not_tried:
-            continue
-        rows_by_fault[row.name].append(row)
-    return {name: _FaultHistory(rows) for name, rows in rows_by_fault.items()}
+    tried = [row for row in recording.faults if not (isinstance(row.fault, Disk) and row.name in not_tried)]
+    return {name: _FaultHistory(rows) for name, rows in grouped(tried, attrgetter("name")).items()}
 
 
 def _missed_start(recording: Recording, history: _FaultHistory) -> CoverageGap:

@@ -11,9 +11,9 @@ A metric that does not count operations, such as `leader-changes`, gets no such 
 was missed because the system did too well, as when an experiment demands an outage that did not happen.
 """
 
-from collections import defaultdict
 from collections.abc import Callable, Collection, Sequence
 from itertools import chain
+from operator import attrgetter
 from typing import NamedTuple
 
 from chaosctl.analysis.checks.evidence import at_time, count_text, time_text
@@ -31,6 +31,7 @@ from chaosctl.recording.files.verdict_document import Evidence, ThresholdResult
 from chaosctl.recording.recording import Recording
 from chaosctl.recording.records import NOT_SENT
 from chaosctl.recording.spans import Span
+from chaosctl.support.grouping import grouped
 from chaosctl.support.units import NS_PER_MS
 
 MAX_GROUPS = 3
@@ -59,9 +60,7 @@ def explain_missed(threshold: ThresholdResult, selection: Slice, recording: Reco
     has_other_clients = not selection.node and any(route.node not in homes for route in demand.calls_by_route)
     only = f", only at clients of {_names(homes)}" if has_other_clients else ""
 
-    by_outcome: defaultdict[str, list[Call]] = defaultdict(list)
-    for call in sorted(missed.calls, key=lambda call: call.due_ns):
-        by_outcome[_outcome_text(call, demand)].append(call)
+    by_outcome = grouped(sorted(missed.calls, key=attrgetter("due_ns")), lambda call: _outcome_text(call, demand))
     outcomes = sorted(by_outcome, key=lambda outcome: -len(by_outcome[outcome]))
     groups = [_describe_group(outcome, by_outcome[outcome], demand) for outcome in outcomes[:MAX_GROUPS]]
     return [Evidence(f"{missed.claim}{only}."), *groups]

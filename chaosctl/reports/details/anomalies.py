@@ -13,7 +13,7 @@ count is also reported if no check forbids the anomaly, or if the file accepts i
     one-vote-per-term failed, and nothing else    "an invariant was violated, but the data is intact"
 """
 
-from collections.abc import Iterable
+from collections.abc import Hashable, Iterable
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -31,6 +31,7 @@ from chaosctl.analysis.verdict.checking import skipped_checks
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.files.verdict_document import Anomaly, CheckResult, CountedAnomaly, Damage, Rank, Verdict
 from chaosctl.reports.details.tables import overall_value
+from chaosctl.support.grouping import first_of_each
 from chaosctl.support.text import as_clause
 from chaosctl.support.user_code import is_user_file
 
@@ -45,6 +46,11 @@ class FoundAnomaly(NamedTuple):
     """The count that `text` reports, or None if `text` comes from a check."""
     damage: Damage | None = None
     """The amount, the direction and the times behind `text`, or None if the check has stated no damage."""
+
+    @property
+    def kind(self) -> Hashable:
+        """What is equal in two anomalies of which a report tells only the first."""
+        return (self.damage.unit, self.damage.effect) if self.damage else self.text
 
 
 def found_anomalies(run: StoredRun) -> list[FoundAnomaly]:
@@ -65,12 +71,7 @@ def found_anomalies(run: StoredRun) -> list[FoundAnomaly]:
         anomalies.append(FoundAnomaly(f"an invariant was violated{outcome}", violated_rules[0]))
     anomalies += [FoundAnomaly(damage.text, counted_as=kind, damage=damage) for kind, damage in counted.items()]
 
-    first_of_kind: dict[object, FoundAnomaly] = {}
-    for anomaly in anomalies:
-        first_of_kind.setdefault(
-            (anomaly.damage.unit, anomaly.damage.effect) if anomaly.damage else anomaly.text, anomaly
-        )
-    return list(first_of_kind.values())
+    return list(first_of_each(anomalies, lambda anomaly: anomaly.kind).values())
 
 
 def _telling_order(name: str, check: CheckResult) -> tuple[int, bool, bool]:

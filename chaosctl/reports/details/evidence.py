@@ -12,6 +12,7 @@ because those reads only reveal earlier damage. No row names a fault, because th
 """
 
 from collections.abc import Iterator
+from operator import attrgetter
 
 import msgspec
 
@@ -122,11 +123,6 @@ def _next_command(run: StoredRun, check: CheckResult) -> str:
 
 def _last_fact(check: CheckResult, final_reads_ns: int) -> Evidence | None:
     """Return the last fact before the final reads, or else the last of all. None if no fact has a time."""
-    by_time: dict[int, Evidence] = {}
-    for fact in check.evidence:
-        if fact.time_ns is not None:
-            by_time.setdefault(fact.time_ns, fact)
-    if not by_time:
-        return None
-    earlier_ns = [time_ns for time_ns in by_time if time_ns < final_reads_ns]
-    return by_time[max(earlier_ns, default=max(by_time))]
+    timed = [fact for fact in check.evidence if fact.time_ns is not None]
+    earlier = [fact for fact in check.evidence if fact.time_ns is not None and fact.time_ns < final_reads_ns]
+    return max(earlier or timed, key=attrgetter("time_ns"), default=None)

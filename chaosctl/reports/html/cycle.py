@@ -9,6 +9,7 @@ Each arrow is a `CycleStep`: it says why the transaction `step.before` must prec
 back to the first box. So T1 would have to precede itself, which shows that no serial order exists.
 """
 
+from chaosctl.analysis.checks.evidence import client_name
 from chaosctl.analysis.checks.isolation.txns import micro_ops_text
 from chaosctl.recording.calls import Call
 from chaosctl.recording.files.verdict_document import Cycle, CycleStep
@@ -90,8 +91,7 @@ def _edge_back(step: CycleStep, bottom: int, cycle_length: int) -> list[str]:
 
 
 def _transaction_text(call: Call) -> str:
-    client = call.last.client or f"process {call.last.process}"
-    text = f"{client}: {micro_ops_text(call.last.value or ())}"
+    text = f"{client_name(call.last)}: {micro_ops_text(call.last.value or ())}"
     if call.completed is None:
         return f"{text} (no response)"
     return text if call.outcome == "ok" else f"{text} ({call.outcome})"

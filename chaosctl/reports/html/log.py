@@ -113,9 +113,7 @@ def _leave_out_until(parts: list[list[Row] | LogFold], time_ns: int) -> None:
 
 def _rows_in_folds(parts: Sequence[list[Row] | LogFold], calls: Sequence[Call]) -> list[Operation]:
     """Return the rows of these calls that no part has, in the order of the history."""
-    by_index: dict[int, Operation] = {}
-    for call in calls:
-        by_index |= {row.index: row for row in call.rows}
+    by_index = {row.index: row for row in chain.from_iterable(call.rows for call in calls)}
     kept: set[int] = set()
     for part in parts:
         if not isinstance(part, LogFold):
@@ -125,9 +123,7 @@ def _rows_in_folds(parts: Sequence[list[Row] | LogFold], calls: Sequence[Call]) 
 
 def _lifeline_names(steps: Iterable[Step], info: RunInfo) -> list[str]:
     """Return the client if it takes part, then all nodes, then whoever else occurs in the steps."""
-    in_steps: list[str] = []
-    for step in steps:
-        in_steps += step.lifelines
+    in_steps = list(chain.from_iterable(step.lifelines for step in steps))
     names = [*info.nodes, *in_steps]
     if CLIENT in in_steps:
         names.insert(0, CLIENT)

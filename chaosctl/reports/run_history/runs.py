@@ -25,6 +25,7 @@ from chaosctl.reports.wording.formatting import join_nonempty
 from chaosctl.reports.wording.threshold_text import limits_on, scope_text
 from chaosctl.support import garbage_collector
 from chaosctl.support.errors import BadInput, ExitCode
+from chaosctl.support.grouping import grouped
 
 ALWAYS_SHOWN = ("downtime", "availability", "lost-writes")
 
@@ -234,10 +235,8 @@ def _series_of(runs: Sequence[PastRun]) -> Iterator[MetricSeries]:
 
 
 def _thresholds_by_name(run: PastRun) -> dict[str, list[ThresholdResult]]:
-    by_name: dict[str, list[ThresholdResult]] = {}
-    for threshold in run.verdict.thresholds if run.verdict else ():
-        by_name.setdefault(join_nonempty(" ", threshold.metric, scope_text(threshold)), []).append(threshold)
-    return by_name
+    thresholds = run.verdict.thresholds if run.verdict else []
+    return grouped(thresholds, lambda threshold: join_nonempty(" ", threshold.metric, scope_text(threshold)))
 
 
 def _metrics_of(run: PastRun) -> RunMetrics | None:

@@ -12,7 +12,6 @@ downtime         ▄▄▄▄████████   0.34–0.40 s 0.71–0.7
 """
 
 import math
-from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from itertools import accumulate, takewhile
@@ -36,6 +35,7 @@ from chaosctl.reports.wording.formatting import join_nonempty
 from chaosctl.reports.wording.numbers import TIMED_OUT, bounds_text
 from chaosctl.reports.wording.symbols import UNICODE
 from chaosctl.support.errors import ExitCode
+from chaosctl.support.grouping import grouped
 from chaosctl.support.text import abbreviate, printable, shell_argument
 
 MIN_CHANGE_LINES = 3
@@ -175,9 +175,7 @@ def _trend_point(reading: RunValue, series: MetricSeries) -> TrendPoint:
 
 def _change_lines(runs: Sequence[PastRun], rows: Sequence[TrendRow]) -> dict[int, list[StepLine]]:
     """Return the lines of each run that has a new commit or edits, by its position."""
-    shifted_rows = defaultdict(list)
-    for row in rows:
-        shifted_rows[_largest_shift(row)].append(row)
+    shifted_rows = grouped(rows, _largest_shift)
     has_own_runs = any(run.origin for run in runs)
     has_commits = any(run.version_of("commit") for run in runs)
     lines = {}

@@ -12,6 +12,7 @@ regressions, and lists the worst first.
 
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
+from operator import attrgetter
 from pathlib import Path
 
 from chaosctl.analysis.checks.evidence import count_text
@@ -23,6 +24,7 @@ from chaosctl.reports.wording.commands import DEFAULT_RESULTS, run_command
 from chaosctl.reports.wording.formatting import PHASE_LABELS, join_nonempty, slice_label
 from chaosctl.reports.wording.numbers import median_text, value_text
 from chaosctl.support.errors import ExitCode
+from chaosctl.support.grouping import first_of_each
 from chaosctl.support.text import abbreviate, as_clause, printable
 
 MAX_GATE_LINES = 5
@@ -122,9 +124,7 @@ def _regressions(comparison: BaselineComparison) -> list[BaselineChange]:
     """
     worse = [change for change in comparison.changes if change.is_worse]
     of_whole_run = [change for change in worse if change.phase == "all" and not change.side]
-    by_metric: dict[str, BaselineChange] = {}
-    for change in of_whole_run + worse:  # The first change of each metric wins.
-        by_metric.setdefault(change.what, change)
+    by_metric = first_of_each(of_whole_run + worse, attrgetter("what"))
     return [change for change in worse if by_metric[change.what] is change]
 
 

@@ -43,6 +43,7 @@ from chaosctl.reports.timeline.outage_words import outage_text
 from chaosctl.reports.timeline.shown_outages import length_of, listed_outages, longest_outage
 from chaosctl.reports.wording.formatting import CLIENT_KINDS
 from chaosctl.reports.wording.numbers import value_text
+from chaosctl.support.grouping import first_of_each
 from chaosctl.support.text import join_sentences, printable
 from chaosctl.support.units import NS_PER_S, to_ns
 
@@ -70,10 +71,7 @@ def notes_of(run: StoredRun) -> list[NoteLine]:
         *adapted[1:],
         *_labelled(DETAIL, _details(run, verdict)),
     ]
-    labels: dict[str, str] = {}
-    for label, text in notes:
-        labels.setdefault(text, label)
-    return sorted((NoteLine(label, text) for text, label in labels.items()), key=lambda note: note.label == DETAIL)
+    return sorted(first_of_each(notes, attrgetter("text")).values(), key=lambda note: note.label == DETAIL)
 
 
 def _labelled(label: str, texts: Iterable[str]) -> list[NoteLine]:

@@ -10,6 +10,7 @@ The caller must still pass them through `printable`.
 import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from operator import attrgetter
 
 from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.checks.liveness.majority_unavailable import single_points_of_failure
@@ -38,6 +39,7 @@ from chaosctl.reports.details.slowness import lasting_slowness
 from chaosctl.reports.details.tables import overall_value
 from chaosctl.reports.screen.values import measured_text
 from chaosctl.reports.wording.formatting import join_nonempty, time_text
+from chaosctl.support.grouping import first_of_each
 from chaosctl.support.text import shorten
 from chaosctl.support.units import to_ns
 
@@ -76,10 +78,7 @@ def troubles_of(run: StoredRun, verdict: VerdictDocument) -> Iterator[str]:
 def node_problems(run: StoredRun) -> Iterator[str]:
     """Yield the first problem of each kind at each node, such as an exit or a malformed line."""
     kinds = set(Problem.subtypes().values()) - {LimitReached, PastNetwork}  # The verdict tells of those.
-    by_kind: dict[tuple[str, str], Problem] = {}
-    for problem in events_of(run.recording, *kinds):
-        by_kind.setdefault((problem.node, problem.name), problem)
-    for problem in by_kind.values():
+    for problem in first_of_each(events_of(run.recording, *kinds), attrgetter("node", "name")).values():
         count = _problem_count(run, problem)
         when = f"at {time_text(problem.time)}" if problem.time > 0 else "at startup"
         when = f"{count} times, first {when}" if count > 1 else when.capitalize()

@@ -8,6 +8,7 @@ from chaosctl.recording.files.measurements import MeasuredValue, RunMetrics
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.files.verdict_document import ThresholdResult
 from chaosctl.reports.wording.numbers import TIMED_OUT, TIMED_OUT_AT_LIMIT, bounds_text
+from chaosctl.reports.wording.threshold_text import limits_on
 
 NOT_MEASURED = "not measured"
 
@@ -47,8 +48,7 @@ def _source_of(threshold: ThresholdResult, metrics: RunMetrics, regions: Sequenc
 
 def number_text(run: StoredRun, metric: str, measured: MeasuredValue | ThresholdResult, unit: str) -> str:
     """Return a value, with the digits that the thresholds on its metric need. The run need not have ended."""
-    thresholds = [each for each in run.thresholds if each.metric == metric]
-    limits = [limit for each in thresholds for limit in (each.min, each.max) if limit is not None]
+    limits = limits_on(metric, run.thresholds)
     value = measured.value or 0
     if isinstance(measured, MeasuredValue) and metric == "availability" and measured.is_lower_bound:
         return bounds_text((value, measured.extra["at_most"]), unit, limits)

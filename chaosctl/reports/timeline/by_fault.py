@@ -14,6 +14,7 @@ from bisect import bisect_right
 from collections import Counter
 from collections.abc import Container, Sequence
 from dataclasses import dataclass
+from itertools import chain
 from typing import NamedTuple
 
 from chaosctl.analysis.facts.phases import FaultPeriod, Phases
@@ -103,9 +104,7 @@ class FaultTimeline(NamedTuple):
 
     def times_ns(self) -> list[int]:
         """Return the times of all details, those of the opened entries first."""
-        details: list[Fact] = []
-        for entry in [*self.opened, *self.shown]:
-            details += entry.details
+        details = chain.from_iterable(entry.details for entry in [*self.opened, *self.shown])
         return list(dict.fromkeys(detail.time_ns for detail in [*details, *self.before, *self.after]))
 
     def table(self, recording: Recording) -> list[StepRow]:

@@ -18,6 +18,7 @@ In these violations, A, B and C are sessions, and x and y start at 0:
 
 from collections.abc import Hashable, Iterator
 from dataclasses import dataclass, field
+from operator import attrgetter
 from typing import Any, ClassVar, Literal, NamedTuple
 
 from msgspec.structs import replace
@@ -33,6 +34,7 @@ from chaosctl.analysis.findings.advice import not_applicable, too_few_operations
 from chaosctl.analysis.findings.result import Anomaly, CheckResult, Damage, passed, violated
 from chaosctl.recording.calls import Call
 from chaosctl.recording.recording import Recording
+from chaosctl.support.grouping import grouped
 
 READS = ("read", "get")
 
@@ -330,10 +332,7 @@ class _SessionHistory:
                 self._versions[written] = None if written in self._versions else Version(call.session, number)
 
         accesses = [self._access_of(call) for call in calls if call.outcome == "ok"]
-        by_process: dict[int, Session] = {}
-        for access in filter(None, accesses):
-            by_process.setdefault(access.call.session, []).append(access)
-        self.sessions = list(by_process.values())
+        self.sessions = list(grouped(filter(None, accesses), attrgetter("call.session")).values())
         self.ambiguous_count = accesses.count(None)
 
     def _access_of(self, call: Call) -> Access | None:

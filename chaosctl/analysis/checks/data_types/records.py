@@ -26,6 +26,7 @@ from chaosctl.analysis.findings.result import Anomaly, CheckResult, Damage, Evid
 from chaosctl.recording.calls import Call, calls_of, successful_calls
 from chaosctl.recording.files.verdict_document import Overdue
 from chaosctl.recording.recording import Recording
+from chaosctl.support.grouping import grouped
 
 LIST_MATCHES_READS = "list-matches-reads"
 
@@ -285,9 +286,7 @@ def _final_comparisons(recording: Recording) -> list[_Comparison]:
 
 def _compare(recording: Recording, call: Call) -> _Comparison:
     records = records_of(recording)
-    listed: defaultdict[RecordHistory | None, list[object]] = defaultdict(list)
-    for value in call.result:
-        listed[records.owner_of(value)].append(value)
+    listed = grouped(call.result, records.owner_of)
     reads = dict(_final_reads_at(recording, call.node))
     found = {record: value_found(records, record, read) for record, read in reads.items()}
     # If two records got one ID, the read of one finds the value of the other, and that is no fault of the list.

@@ -27,6 +27,7 @@ from chaosctl.analysis.checks.linearizability.plan import (
 from chaosctl.analysis.checks.linearizability.search import LinearizationResult, search, search_plan
 from chaosctl.analysis.checks.linearizability.shortcuts import decide_linearizability
 from chaosctl.analysis.checks.linearizability.trail import Linearization, order_of
+from chaosctl.support.grouping import grouped
 
 MAX_CONFIGURATIONS = 500_000
 """The budget of one search."""
@@ -193,10 +194,7 @@ def _with_writers(operations: list[ObjectOperation], involved: tuple[ObjectOpera
 
     Without its writer a read would be invalid for the wrong reason: it would return a value that nobody wrote.
     """
-    writers: dict[Hashable, list[ObjectOperation]] = {}
-    for operation in operations:
-        if operation.f != "read":
-            writers.setdefault(operation.written, []).append(operation)
+    writers = grouped((each for each in operations if each.f != "read"), attrgetter("written"))
     by_number: dict[int, ObjectOperation] = {}
     to_visit = list(involved)
     while to_visit:

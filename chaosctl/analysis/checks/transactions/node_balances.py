@@ -21,9 +21,10 @@ next audit. So if the nodes report their commits, the check also replays them:
 """
 
 from bisect import bisect_right
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass
+from operator import attrgetter
 
 from chaosctl.analysis.checks.check import Check, Timing
 from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, client_name, count_text, event_evidence, operation_evidence
@@ -54,6 +55,7 @@ from chaosctl.analysis.findings.result import (
 from chaosctl.recording.calls import Call, calls_of
 from chaosctl.recording.event_types.transactions import Effects
 from chaosctl.recording.recording import Recording
+from chaosctl.support.grouping import grouped
 
 MAX_CONCURRENT_COMMITS = 10
 """An audit with more concurrent commits is skipped, because every subset of them must be tried."""
@@ -158,11 +160,8 @@ class _AuditWithCommits:
 
 def _all_audits_with_commits(recording: Recording) -> Iterator[_AuditWithCommits]:
     """Yield each successful audit of a node whose commits are all known."""
-    audits_by_node: defaultdict[str, list[Call]] = defaultdict(list)
-    for call in calls_of(recording, "audit"):
-        if call.result is not None:
-            audits_by_node[call.last.node].append(call)
-    for node, audits in audits_by_node.items():
+    answered = [call for call in calls_of(recording, "audit") if call.result is not None]
+    for node, audits in grouped(answered, attrgetter("last.node")).items():
         if can_replay(recording, node):
             yield from _node_audits_with_commits(recording, node, audits)
 

@@ -10,8 +10,8 @@ A write that is really lost never shows, and so adds nothing to the lag. Only a 
 clients go on adding, because their adds make up for the lost ones. That makes the lag too long, and never too short.
 """
 
-from collections import defaultdict
 from collections.abc import Iterator
+from operator import attrgetter
 from typing import NamedTuple
 
 from chaosctl.analysis.facts.phases import Phases, end_of_run_ns, fault_periods
@@ -19,6 +19,7 @@ from chaosctl.analysis.facts.values import hashable_set
 from chaosctl.analysis.facts.visibility.accesses import Read, Visibility, Write
 from chaosctl.recording.recording import Recording
 from chaosctl.recording.records import BEFORE_FIRST_ROW
+from chaosctl.support.grouping import grouped
 from chaosctl.support.units import NS_PER_S
 
 DEFAULT_SETTLE_NS = NS_PER_S
@@ -106,9 +107,7 @@ def _delays(recording: Recording, visibility: Visibility) -> Iterator[_Delay]:
     if not visibility.reads_whole_keys:
         yield from _delays_of_messages(visibility.reads)
         return
-    reads_by_copy: defaultdict[tuple[str, object], list[Read]] = defaultdict(list)
-    for read in visibility.reads:
-        reads_by_copy[read.call.node, read.key].append(read)
+    reads_by_copy = grouped(visibility.reads, attrgetter("call.node", "key"))
     for reads in reads_by_copy.values():
         yield from _delays_on_one_node(reads, are_sums=visibility.is_guess)
 

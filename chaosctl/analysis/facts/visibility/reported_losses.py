@@ -31,6 +31,7 @@ from chaosctl.analysis.facts.visibility.accesses import (
 from chaosctl.recording.event_types.storage import Discarded, Replaced, Superseded
 from chaosctl.recording.events import events_of
 from chaosctl.recording.recording import Recording
+from chaosctl.support.grouping import grouped
 from chaosctl.support.units import END_OF_TIME
 
 
@@ -190,11 +191,8 @@ def _fill_in_unmerged(writes: list[Write], reads: list[Read], replacements: list
     For example, A, B and C are acknowledged, and C has replaced A. The mask of C is 0b101, so a later read that returns
     only C lacks 0b010, which is B.
     """
-    replacements_by_key, reads_by_key = defaultdict(list), defaultdict(list)
-    for event in replacements:
-        replacements_by_key[stored_name(event.key)].append(event)
-    for read in reads:
-        reads_by_key[read.key].append(read)
+    replacements_by_key = grouped(replacements, lambda event: stored_name(event.key))
+    reads_by_key = grouped(reads, attrgetter("key"))
 
     for key, key_writes in acknowledged_by_key(writes).items():
         ancestors = _ancestor_masks(key_writes, replacements_by_key[stored_name(key)])
