@@ -18,16 +18,17 @@ The same order of priority fills the lines for every system, so no pattern needs
 from bisect import bisect_left
 from collections.abc import Iterator, Sequence
 from enum import IntEnum, auto
-from itertools import pairwise, product
-from operator import attrgetter, itemgetter
+from itertools import product
+from operator import itemgetter
 from typing import NamedTuple
 
-from chaosctl.analysis.facts.leadership import terms_of
+from chaosctl.analysis.facts.leadership import successor_terms
 from chaosctl.analysis.facts.phases import FaultPeriod
 from chaosctl.analysis.facts.request_flow import CLIENT
 from chaosctl.analysis.findings.blame import blame_of
 from chaosctl.faults.node_faults import Crash
 from chaosctl.faults.row import ForeignFault
+from chaosctl.faults.wording import Names
 from chaosctl.recording.event_types.runner import Died
 from chaosctl.recording.events import events_of
 from chaosctl.recording.files.stored_run import StoredRun, read_steps
@@ -213,8 +214,9 @@ def _fault_text(recording: Recording, fault: FaultPeriod) -> str:
     for shown_roles in (roles if has_one_role and not row.partitioned_links else leaders, leaders, {}):
         text = describe(row, recording.info.nodes, shown_roles)
         if row.fault.lifeline_notes and not row.fault.file_point:
-            loss = row.fault.loss_phrase() if isinstance(row.fault, Crash) else ""
-            text = text.removesuffix(loss) + circumstances_of(row, recording.events)
+            if isinstance(row.fault, Crash):  # The circumstances tell what it has lost.
+                text = printable(row.fault.stop_clause(row, Names(recording.info.nodes, shown_roles, is_past=True)))
+            text += circumstances_of(row, recording.events)
         if text_width(text) <= MAX_WIDTH:
             break
     return text
@@ -248,8 +250,7 @@ def _failovers(
     recording: Recording, faults: Sequence[FaultPeriod], until_ns: int
 ) -> Iterator[tuple[_Reaction, _Moment]]:
     """Yield the first change of the leader after each fault."""
-    terms = sorted((term for term in terms_of(recording) if not term.is_empty), key=attrgetter("start_ns"))
-    changes = [term for previous, term in pairwise(terms) if term.node != previous.node and term.start_ns <= until_ns]
+    changes = [term for term in successor_terms(recording) if term.start_ns <= until_ns]
     for fault in faults:
         if term := next((term for term in changes if term.start_ns >= fault.start_ns), None):
             yield _Reaction.FAILOVER, _Moment(term.start_ns, f"{term.node} became leader", -1)
