@@ -1,7 +1,7 @@
 """Indexes items by a key. Unlike `itertools.groupby`, these functions need no sorted input, and keep its order."""
 
 from collections import defaultdict
-from collections.abc import Callable, Hashable, Iterable
+from collections.abc import Callable, Hashable, Iterable, Iterator
 from typing import TypeVar
 
 T = TypeVar("T")
@@ -22,3 +22,12 @@ def first_of_each(items: Iterable[T], key: Callable[[T], K]) -> dict[K, T]:
     for item in items:
         firsts.setdefault(key(item), item)
     return firsts
+
+
+def repeats_among(items: Iterable[T], key: Callable[[T], Hashable]) -> Iterator[T]:
+    """Yield each item that has the key of an earlier one."""
+    seen: set[Hashable] = set()
+    for item in items:
+        if key(item) in seen:
+            yield item
+        seen.add(key(item))

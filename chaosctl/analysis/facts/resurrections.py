@@ -82,7 +82,7 @@ def _deleted_keys(recording: Recording, visibility: Visibility, deletes: list[Wr
             keys[write.key].writes_by_value[write.value].append(write)
     for read in visibility.reads:
         if read.key in keys:
-            keys[read.key].add_read(read)
+            keys[read.key].returned[read] = hashable_set(read.values)
     return keys
 
 
@@ -98,9 +98,6 @@ class _Key:
         self.info = recording.info
         self.writes_by_value: defaultdict[Hashable, list[Write]] = defaultdict(list)
         self.returned: dict[Read, set[Hashable]] = {}
-
-    def add_read(self, read: Read) -> None:
-        self.returned[read] = hashable_set(read.values)
 
     def can_contradict(self, delete: Write) -> bool:
         """Return whether a delete has covered a value, and a later read had to reflect that."""

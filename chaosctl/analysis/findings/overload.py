@@ -18,11 +18,11 @@ answers.
 
 from collections import Counter
 from statistics import correlation, linear_regression, mean
-from typing import NamedTuple
 
 from chaosctl.analysis.facts.overloads import overloads_of
 from chaosctl.analysis.facts.transactions import without_lock_conflicts
 from chaosctl.analysis.findings.advice import capacity_advice, error_text, load_key, timeout_advice
+from chaosctl.analysis.findings.inconclusive_reason import CoverageGap
 from chaosctl.analysis.findings.result import Advice, Reason
 from chaosctl.recording.calls import Call, calls_of, workload_calls
 from chaosctl.recording.event_types.runner import IterationFailed, ScenarioLearned, StepEnded
@@ -66,15 +66,7 @@ OVERLOADED = "overloaded"
 """The cause of the verdict on a run that shows only an overload."""
 
 
-class OverloadReason(NamedTuple):
-    """How the system failed to serve its load, and what to change."""
-
-    reason: str
-    advice: Advice
-    detail: str = ""
-
-
-def why_overloaded(recording: Recording) -> OverloadReason | None:
+def why_overloaded(recording: Recording) -> CoverageGap | None:
     """Return which simulated node was still overloaded when the load ended, or how the default rate was too high."""
     overloads = overloads_of(recording)
     worst = describe_overloads(recording)
@@ -82,22 +74,22 @@ def why_overloaded(recording: Recording) -> OverloadReason | None:
         advice = capacity_advice(recording)
         if recording.faults or "stages" in recording.info.load.load_keys:  # The cause of the overload may be over.
             advice = Advice(f"{advice.text} To give it more time to recover, raise `grace`.")
-        return OverloadReason(worst.claim, advice, worst.detail)
+        return CoverageGap(OVERLOADED, worst.claim, advice, worst.detail)
 
     has_default_rate = bool(recording.info.load.default_rate)
     if not has_default_rate:
         return None
     if overloads:  # Even one that has ended counts, because nobody caused it on purpose.
-        return OverloadReason(worst.claim, capacity_advice(recording), worst.detail)
+        return CoverageGap(OVERLOADED, worst.claim, capacity_advice(recording), worst.detail)
     calm_calls = _calm_calls(recording)
     if reason := describe_backlog(recording) or _describe_lock_conflicts(recording, calm_calls):
-        return OverloadReason(reason, rate_advice(recording))
+        return CoverageGap(OVERLOADED, reason, rate_advice(recording))
     if not any(call.has_result for call in calm_calls):
         return None  # A lower rate would not help, and `inconclusive.py` finds a better explanation.
     return why_fails_without_faults(recording)
 
 
-def why_fails_without_faults(recording: Recording) -> OverloadReason | None:
+def why_fails_without_faults(recording: Recording) -> CoverageGap | None:
     """Return why a service, or any subject at the default rate, did not serve its load without a fault, or None.
 
     Queues take time to grow, so `steady_state.py` asks this besides looking at its own short window. Here all *calm*
@@ -199,7 +191,7 @@ def _describe_lock_conflicts(recording: Recording, calm_calls: list[Call]) -> st
     return ""
 
 
-def _why_calm_calls_failed(recording: Recording) -> OverloadReason | None:
+def _why_calm_calls_failed(recording: Recording) -> CoverageGap | None:
     calls = _calm_calls(recording)
     if len(calls) < MIN_CALLS:
         return None
@@ -208,22 +200,22 @@ def _why_calm_calls_failed(recording: Recording) -> OverloadReason | None:
     # An unserved operation that has an answer got it after the timeout.
     late_count = sum(call.error in ("net-timeout", "timeout") or call.has_result for call in unserved)
     if late_count > MAX_LATE_SHARE * len(calls):
-        return OverloadReason(f"{summary} in time.", rate_advice(recording))
+        return CoverageGap(OVERLOADED, f"{summary} in time.", rate_advice(recording))
     # Only a service is ready at time 0. Other nodes may refuse operations because they are still starting.
     if recording.info.subject_kind == "service" and _best_availability(calls) < MIN_AVAILABILITY:
         failure = next((call for call in unserved if call.error != NOT_SENT), unserved[0])
-        return OverloadReason(f"{summary}: {error_text(failure)}.", rate_advice(recording).after("Remove the cause."))
+        advice = rate_advice(recording).after("Remove the cause.")
+        return CoverageGap(OVERLOADED, f"{summary}: {error_text(failure)}.", advice)
     return None
 
 
-def _why_scenario_failed(recording: Recording) -> OverloadReason | None:
+def _why_scenario_failed(recording: Recording) -> CoverageGap | None:
     first_fault_ns = _next_fault_ns(recording, since_ns=0)
     # Under load, clients run iterations of the user's scenario.
     for iteration in events_of(recording, IterationFailed):
         if iteration.time < first_fault_ns:
-            return OverloadReason(
-                f"Under load, the scenario failed without any fault ({iteration.why}).", rate_advice(recording)
-            )
+            reason = f"Under load, the scenario failed without any fault ({iteration.why})."
+            return CoverageGap(OVERLOADED, reason, rate_advice(recording))
     return None
 
 

@@ -16,7 +16,7 @@ import msgspec
 
 from chaosctl.analysis.checks import OBJECT_CHECKS, QUEUE_CHECKS
 from chaosctl.analysis.checks.consistency.objects import split_by_key
-from chaosctl.analysis.checks.evidence import value_text
+from chaosctl.analysis.checks.evidence import count_text, value_text
 from chaosctl.analysis.checks.linearizability.models import Mutex, ReentrantMutex, Register
 from chaosctl.analysis.facts.balances import opening_balances
 from chaosctl.analysis.findings.result import CheckResult, Verdict, untested
@@ -28,7 +28,6 @@ from chaosctl.experiment.suggestions import unknown_name_text
 from chaosctl.recording.calls import Call, calls_of
 from chaosctl.recording.recording import Recording
 from chaosctl.support.errors import BadInput
-from chaosctl.support.text import plural
 
 CHECKS_WITH_MODEL = (*OBJECT_CHECKS, *QUEUE_CHECKS)
 """The checks that take the model of the data type. They split a history by key themselves, so they get all of it."""
@@ -152,9 +151,7 @@ def _worst_of_keys(result_by_key: dict[Any, CheckResult]) -> CheckResult:
     first_key, *other_keys = [key for key, check in result_by_key.items() if check.result is worst_verdict]
     result = result_by_key[first_key]
     if other_keys:
-        result = result.with_detail(
-            f"The verdict on {len(other_keys)} other {plural(len(other_keys), 'key')} is the same."
-        )
+        result = result.with_detail(f"The verdict on {count_text(len(other_keys), 'other key')} is the same.")
     return result.with_reason(result.reason._replace(claim=f"Key {value_text(first_key)}: {result.claim}"))
 
 

@@ -27,9 +27,8 @@ from chaosctl.recording.recording import Recording, RunInfo
 from chaosctl.recording.records import Operation
 from chaosctl.support.errors import BadInput
 from chaosctl.support.lookalikes import lookalike_advice, without_strings
+from chaosctl.support.text import abbreviate
 from chaosctl.support.units import END_OF_TIME
-
-MAX_LISTED_KEYS = 3
 
 DEFAULT_KEY = "the register"
 """The key of the only register in a history without keys."""
@@ -105,10 +104,7 @@ def prepare_history(path: Path, imported: ImportedHistory, options: HistoryOptio
 
 def values_by_key_text(values: dict[str, Any]) -> str:
     """Format the first few values as `key = value`."""
-    listed_keys = list(values)[:MAX_LISTED_KEYS]
-    text = ", ".join(f"{key} = {value_text(values[key])}" for key in listed_keys)
-    omitted_count = len(values) - len(listed_keys)
-    return f"{text} and {omitted_count} more" if omitted_count else text
+    return abbreviate([f"{key} = {value_text(value)}" for key, value in values.items()])
 
 
 # Keys.

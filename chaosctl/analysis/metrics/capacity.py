@@ -64,7 +64,6 @@ class OverloadTime(Metric):
 
     unit = "s"
     better = "lower"
-    dimensions = ()
     needs = (CPU,)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:

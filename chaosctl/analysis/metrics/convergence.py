@@ -36,6 +36,7 @@ from chaosctl.recording.events import events_of, was_emitted
 from chaosctl.recording.files.measurements import MeasuredValue
 from chaosctl.recording.recording import Recording
 from chaosctl.recording.spans import Span
+from chaosctl.support.grouping import grouped
 from chaosctl.support.units import END_OF_TIME
 
 
@@ -165,9 +166,7 @@ def _agreements(recording: Recording) -> dict[str, list[Span]]:
         events = events_of(recording, Stored)
     except MalformedEventError:  # A program may use this name for an event of its own.
         return {}
-    events_by_key: defaultdict[str, list[Stored]] = defaultdict(list)
-    for event in events:
-        events_by_key[stored_name(event.key)].append(event)
+    events_by_key = grouped(events, lambda event: stored_name(event.key))
 
     agreements: dict[str, list[Span]] = {key: [] for key in events_by_key}
     for key, key_events in events_by_key.items():

@@ -9,6 +9,7 @@ to do distributed locking", 2016). The number of the leader's term is such a tok
 """
 
 from bisect import bisect_right
+from itertools import product
 from operator import attrgetter
 
 from chaosctl.analysis.facts.leadership import (
@@ -102,10 +103,7 @@ class DualLeaderTime(Metric):
         # chaosctl itself decides when to end a fault that waits for a failover. If two nodes still led at that moment,
         # they might have gone on for ever, so the measured time is only a lower bound.
         repairs_ns = [failure.fault.end_ns for failure in leader_failures(recording)]
-        lasted_until_repair = False
-        for start_ns, end_ns in certain_spans:
-            if any(start_ns < repair_ns < end_ns for repair_ns in repairs_ns):
-                lasted_until_repair = True
+        lasted_until_repair = any(start < at < end for (start, end), at in product(certain_spans, repairs_ns))
         waits = [Interval(start, end, is_open=end == observed.phases.end_ns) for start, end in possible_spans]
 
         values = []
@@ -134,7 +132,6 @@ class LeaderConvergenceTime(Metric):
 
     unit = "s"
     better = "lower"
-    dimensions = ()
     needs = (LEADER, PARTITION)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:

@@ -12,6 +12,7 @@ lack the newest records, so it asks the workers for theirs, and starts each task
 """
 
 from collections.abc import Iterator
+from operator import attrgetter
 from typing import NamedTuple
 
 from chaosctl.analysis.facts.leadership import (
@@ -40,6 +41,7 @@ from chaosctl.recording.events import events_of
 from chaosctl.recording.files.measurements import MeasuredValue
 from chaosctl.recording.recording import Recording
 from chaosctl.recording.spans import subtract_spans
+from chaosctl.support.grouping import repeats_among
 from chaosctl.support.units import END_OF_TIME, NS_PER_S
 
 
@@ -56,7 +58,6 @@ class DetectionTime(Metric):
 
     unit = "s"
     better = "lower"
-    dimensions = ()
     needs = (FAULT, AnyOf(events=("suspected", "election_started")))
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
@@ -86,7 +87,6 @@ class FailoverTime(Metric):
 
     unit = "s"
     better = "lower"
-    dimensions = ()
     needs = (LEADER, FAULT)
     revision = 2  # In revision 1, a fault on the followers counted only once the leader stepped down.
 
@@ -112,12 +112,7 @@ class DuplicateExecutions(Metric):
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return a count per phase; nothing if no task was started."""
         runs = events_of(observed.recording, TaskStarted)
-        started_tasks = set()
-        repeats_ns = []
-        for run in runs:
-            if run.task in started_tasks:
-                repeats_ns.append(run.time)
-            started_tasks.add(run.task)
+        repeats_ns = [run.time for run in repeats_among(runs, attrgetter("task"))]
         return counts_by_phase(observed, repeats_ns, samples=len(runs))
 
 
@@ -126,7 +121,6 @@ class TasksRecovered(Metric):
 
     unit = "tasks"
     better = "lower"
-    dimensions = ()
     needs = (AnyOf(events=("recovered",)),)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:

@@ -28,7 +28,6 @@ class LeaseOverrun(Metric):
 
     unit = "s"
     better = "lower"
-    dimensions = ()
     needs = (Feature(_has_lease, "there is no lock with a lease (workload.options.lease)"),)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:

@@ -52,7 +52,8 @@ class Metric(ABC):
     unit: str
     """Such as "s", "share" or "messages"."""
     better: Direction
-    dimensions: tuple[Dimension, ...]
+    dimensions: tuple[Dimension, ...] = ()
+    """What it can be broken down by. Otherwise it has one value for the whole run."""
     needs: tuple[FileNeed, ...] = ()
     """What an experiment must have, such as a leader (see `needs.py`). Otherwise `validate` rejects a threshold."""
     types: tuple[str, ...] = ()

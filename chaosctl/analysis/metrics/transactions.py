@@ -205,7 +205,6 @@ class DeadLetters(Metric):
 
     unit = "messages"
     better = "lower"
-    dimensions = ()
     needs = (AnyOf(events=("message_stored",)),)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:

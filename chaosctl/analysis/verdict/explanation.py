@@ -9,7 +9,7 @@ from chaosctl.analysis.findings.inconclusive_reason import CoverageGap
 from chaosctl.analysis.findings.overload import OVERLOADED
 from chaosctl.analysis.findings.result import CheckResult, Reason, Verdict, in_report_order
 from chaosctl.experiment.model import ExpectTable
-from chaosctl.recording.files.verdict_document import ThresholdResult
+from chaosctl.recording.files.verdict_document import ThresholdResult, VerdictDocument
 from chaosctl.recording.recording import Recording
 from chaosctl.support.text import join_sentences, plural
 
@@ -42,26 +42,14 @@ class VerdictReason(NamedTuple):
         return self.prefix + self.reason.text
 
 
-class VerdictTexts(NamedTuple):
-    """The fields of a `VerdictDocument` that explain it."""
-
-    why: str
-    claim: str
-    detail: str
-    advice: str
-    why_without_advice: str
-    settings: tuple[str, ...]
-    cause: str
-    reasons: list[str]
-    disturbance: str
-    why_cites_disturbance: bool
-
-
 def explain(
     verdict: Verdict, grounds: VerdictGrounds, remark: VerdictReason | None, expect: ExpectTable, recording: Recording
-) -> VerdictTexts:
-    """Return the main reason for a verdict followed by the `remark`, and how a busy machine disturbed the run."""
-    checks, thresholds, gaps, _waived = grounds
+) -> VerdictDocument:
+    """Return a verdict with its main reason followed by the `remark`, and how a busy machine disturbed the run.
+
+    The caller adds how it compares with what the file expects.
+    """
+    checks, thresholds, gaps, waived = grounds
     ordered_checks = {name: checks[name] for name in in_report_order(checks, expect.violates)}
     reasons = [_reason_from_gap(gap) for gap in gaps]
     if verdict is Verdict.UNKNOWN:
@@ -77,7 +65,11 @@ def explain(
         settings = main.settings
 
     disturbance = _disturbance(recording, [*reasons, *checks.values(), *thresholds])
-    return VerdictTexts(
+    return VerdictDocument(
+        verdict=verdict,
+        checks=checks,
+        waived=dict(waived),
+        thresholds=thresholds,
         why=join_sentences(main.text, remark.text),
         claim=claim,
         detail=join_sentences(detail, remark.text),

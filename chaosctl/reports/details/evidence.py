@@ -17,11 +17,11 @@ from operator import attrgetter
 import msgspec
 
 from chaosctl.analysis.checks import describe_check
-from chaosctl.analysis.checks.linearizability.diagnosis import MAX_SHOWN_VALID_ANSWERS
-from chaosctl.recording.calls import calls_of
+from chaosctl.analysis.checks.linearizability.diagnosis import valid_answers_text
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.files.verdict_document import CheckResult, Evidence
 from chaosctl.reports.details.anomalies import failed_checks
+from chaosctl.reports.sequence.excerpt.scope import calls_by_row
 from chaosctl.reports.wording.commands import transcript_command
 from chaosctl.reports.wording.formatting import first_paragraph, join_nonempty, time_text
 from chaosctl.support.text import printable
@@ -92,11 +92,7 @@ def _expectation_text(name: str, check: CheckResult) -> str:
     """Return the answers that would have been correct, or else the first paragraph of the check's docstring."""
     # Only a history that is not linearizable has a contradiction: an operation whose answer fits no valid order.
     if check.contradiction and check.contradiction.instead:
-        answers = check.contradiction.instead
-        text = " or ".join(answers[:MAX_SHOWN_VALID_ANSWERS])
-        if len(answers) > MAX_SHOWN_VALID_ANSWERS:
-            text += " or ..."
-        return printable(text)
+        return printable(valid_answers_text(check.contradiction))
 
     return first_paragraph(describe_check(name))
 
@@ -111,10 +107,8 @@ def _next_command(run: StoredRun, check: CheckResult) -> str:
     cited = set(last.operations)
     if check.contradiction and check.contradiction.missed is not None:
         cited = {check.contradiction.missed}
-    starts_ns = [last.time_ns]
-    for call in calls_of(run.recording):
-        if any(row.index in cited for row in call.rows):
-            starts_ns.append(call.invoked.time)
+    calls = calls_by_row(run.recording)
+    starts_ns = [last.time_ns, *(calls[row].invoked.time for row in cited if row in calls)]
     for fact in check.evidence:  # Of two commits, for example, the first one belongs to the incident too.
         if fact.events and fact.time_ns and last.time_ns - fact.time_ns <= MAX_TRANSCRIPT_NS:
             starts_ns.append(fact.time_ns)

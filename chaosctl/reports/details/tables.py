@@ -24,7 +24,7 @@ import msgspec
 
 from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.facts.visibility import visibility_of
-from chaosctl.analysis.metrics import METRICS
+from chaosctl.analysis.metrics import position_in_reports
 from chaosctl.analysis.metrics.demand import Result, demand_of
 from chaosctl.recording.files.measurements import REGION_PREFIX, MeasuredValue, RunMetrics
 from chaosctl.recording.files.stored_run import StoredRun
@@ -190,9 +190,7 @@ def _slices_of(metric: str, metrics: RunMetrics, *, show_all: bool) -> list[tupl
 
 
 def _metrics_in_registry_order(measured: RunMetrics) -> list[str]:
-    built_in = [name for name in METRICS if name in measured]
-    user_defined = sorted(name for name in measured if name not in METRICS)
-    return built_in + user_defined
+    return sorted(measured, key=lambda name: (position_in_reports(name), name))
 
 
 def _row_name(metric: str, part: _Slice) -> str:

@@ -14,6 +14,7 @@
 A history has no folder for `chaosctl report`, so this screen has all its evidence and assumptions.
 """
 
+from chaosctl.analysis.checks.evidence import client_name
 from chaosctl.analysis.importing.checking import CheckedHistory
 from chaosctl.recording.files.verdict_document import Counterexample, Verdict
 from chaosctl.reports.screen.blocks import GateLine, Headline, NoteLine, Screen, StepLine, ValueTable
@@ -56,7 +57,5 @@ def _valid_order(history: CheckedHistory, contradiction: Counterexample) -> Valu
     for step in contradiction.order[-MAX_ORDER_OPERATIONS:]:
         row = operations[step.operation]
         argument = "" if row.value is None else f" {printable_json(row.value, MAX_ARGUMENT_CHARS)}"
-        rows.append(
-            [printable(cell) for cell in (row.client or f"process {row.process}", row.f + argument, step.state)]
-        )
+        rows.append([printable(cell) for cell in (client_name(row), row.f + argument, step.state)])
     return ValueTable(("end of the longest valid order", "leaves"), rows) if rows else None

@@ -23,7 +23,7 @@ Once the components show that there is a cycle, a `PathFinder` searches the view
 """
 
 from bisect import bisect_right
-from collections import defaultdict, deque
+from collections import deque
 from collections.abc import Collection, Iterable
 from typing import NamedTuple
 
@@ -31,6 +31,7 @@ from chaosctl.analysis.checks.isolation.digraph import Adjacency, strongly_conne
 from chaosctl.analysis.checks.isolation.graph import RW_KINDS, Edge, EdgeKind, Graph
 from chaosctl.analysis.checks.isolation.levels import Order
 from chaosctl.analysis.checks.isolation.txns import TxnNumber
+from chaosctl.support.grouping import grouped
 from chaosctl.support.units import END_OF_TIME
 
 
@@ -176,10 +177,8 @@ class PathFinder:
         self.visited_count = 0
         txns = view.graph.txns
         self._begin_rows = [txns[number].begin_row for number in view.txn_numbers]
-        self._sessions: dict[int, list[TxnNumber]] = defaultdict(list)
+        self._sessions = grouped(view.txn_numbers, lambda number: txns[number].process)
         """The transactions of each client process, in order of invocation."""
-        for number in view.txn_numbers:
-            self._sessions[txns[number].process].append(number)
 
     def way_back(self, edge: Edge, max_length: int | None) -> list[Edge] | None:
         """Return a shortest path of at most `max_length` edges that closes `edge` to a cycle, or None.

@@ -76,13 +76,9 @@ def explain_violation(
             "Value", _compared_value(key, calls[blamed.number], blamed, counterexample)
         )
 
-    unit, effect = (
-        ("response", "with an outdated value")
-        if diagnosis.overwrite
-        else ("response", "impossible in any order of the operations")
-    )
+    effect = "with an outdated value" if diagnosis.overwrite else "impossible in any order of the operations"
     times_ns = (calls[blamed.number].ended_ns,)
-    damage = Damage(1, unit, effect, is_lower_bound=True, times_ns=times_ns, counted_as=MISSED_WRITES)
+    damage = Damage(1, "response", effect, is_lower_bound=True, times_ns=times_ns, counted_as=MISSED_WRITES)
     return replace(violation, contradiction=counterexample).about("operation", counterexample.stuck).with_damage(damage)
 
 
@@ -234,14 +230,18 @@ def _present_since(value: object, operations: Sequence[ObjectOperation], model: 
 # Wording.
 
 
+def valid_answers_text(counterexample: Counterexample) -> str:
+    """Return what the blamed operation could have returned, such as "1 or 2 or 3 or ..."."""
+    text = " or ".join(counterexample.instead[:MAX_SHOWN_VALID_ANSWERS])
+    return f"{text} or ..." if len(counterexample.instead) > MAX_SHOWN_VALID_ANSWERS else text
+
+
 def _compared_value(
     key: Hashable, call: Call, operation: ObjectOperation, counterexample: Counterexample
 ) -> ComparedValue:
-    valid = counterexample.instead[:MAX_SHOWN_VALID_ANSWERS]
-    if valid != counterexample.instead:
-        valid.append("...")
+    valid = valid_answers_text(counterexample)
     name = operation.f if key is None else key_name(call, key)
-    return ComparedValue(f"{name} through {responder_name(call)}", " or ".join(valid), _state_text(operation.observed))
+    return ComparedValue(f"{name} through {responder_name(call)}", valid, _state_text(operation.observed))
 
 
 def _why_invalid(key: Hashable, call: Call, operation: ObjectOperation, overwrite: _Overwrite | None) -> str:

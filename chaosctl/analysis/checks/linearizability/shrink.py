@@ -14,6 +14,7 @@ To learn whether a reduced history is still invalid, we search it for a valid or
 we do without the reduction. The counterexample is then larger than necessary, but still correct.
 """
 
+from bisect import bisect_left
 from collections.abc import Hashable
 from operator import attrgetter
 
@@ -65,13 +66,8 @@ def shortest_invalid_prefix(
         stride *= 2
     high = min(high, low + stride - 1)
 
-    while low < high:
-        middle = (low + high) // 2
-        if is_invalid_up_to(middle):
-            high = middle
-        else:
-            low = middle + 1
-    return prefix_until(operations, model, return_rows[high])
+    first_invalid = bisect_left(range(len(return_rows)), x=True, lo=low, hi=high, key=is_invalid_up_to)
+    return prefix_until(operations, model, return_rows[first_invalid])
 
 
 def prefix_until(operations: list[ObjectOperation], model: Model, end_row: int) -> list[ObjectOperation]:

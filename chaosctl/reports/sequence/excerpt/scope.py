@@ -6,6 +6,7 @@ fault and the recovery.
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
+from itertools import chain
 
 from chaosctl.analysis.facts.phases import FaultPeriod, Phases
 from chaosctl.analysis.facts.steps import recorded_steps
@@ -134,16 +135,11 @@ def scope_of_failure(recording: Recording, check: CheckResult) -> ExcerptScope:
 
 
 def _shown_evidence(check: CheckResult, calls: list[Call], last_ns: int) -> ShownEvidence:
-    events: set[str] = set()
-    messages: set[int] = set()
-    pieces = [piece for piece in check.evidence if piece.events or piece.messages]
-    for piece in pieces[:MAX_PIECES]:
-        events.update(piece.events[:MAX_CITED_PER_PIECE])
-        messages.update(piece.messages[:MAX_CITED_PER_PIECE])
+    pieces = [piece for piece in check.evidence if piece.events or piece.messages][:MAX_PIECES]
     return ShownEvidence(
         calls=calls_by_index(calls),
-        event_ids=frozenset(events),
-        message_ids=frozenset(messages),
+        event_ids=frozenset(chain.from_iterable(piece.events[:MAX_CITED_PER_PIECE] for piece in pieces)),
+        message_ids=frozenset(chain.from_iterable(piece.messages[:MAX_CITED_PER_PIECE] for piece in pieces)),
         last_ns=last_ns,
         is_overdue=check.overdue is not None,
         awaited_nodes=check.overdue.waits_for if check.overdue else (),
