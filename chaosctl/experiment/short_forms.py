@@ -3,6 +3,7 @@
     thresholds = ["downtime < 500ms"]    { metric = "downtime", max = "500ms", strict = true }
     roles = { worker = 3 }               nodes = 5, and worker = ["n3", "n4", "n5"]
     target = "coordinator"               target = "transaction-manager"
+    target = "stock"                     target = "n3"
 
 A fault writes out its own short forms, such as `jitter`, in `FaultTable.written_out`.
 """
@@ -102,14 +103,39 @@ ROLE_IN_POINT = re.compile(r"(?:^|(?<=/))[a-z0-9-]+(?=\.)")
 """Finds "coordinator" in `n1/coordinator.decision:pre`."""
 
 
-def write_out_targets(data: TomlTable, pattern: Pattern) -> None:
-    """Replace the pattern's `target_words` in the faults and links. A node or a region of that name comes first."""
+NODE_IN_POINT = re.compile(r"^[a-z0-9-]+(?=/)")
+"""Finds "stock" in `stock/participant.consume:pre`."""
+
+
+def write_out_data_hosts(system: TomlTable, pattern: Pattern, workload: str | None) -> dict[str, str]:
+    """Return the node of each of the pattern's `data_roles`. A node with the name of one gets their `host_role`.
+
+    Of the nodes order, stock and payment, the first would otherwise be only the coordinator, and hold no orders.
+    """
+    data_roles = pattern.data_roles
+    nodes = _node_names(system.get("nodes", DEFAULT_NODES))
+    roles = system.get("roles", {})
+    if data_roles is None or data_roles.workload != workload or not nodes or not isinstance(roles, dict):
+        return {}
+    listed = {role: list(map(str, hosts)) for role, hosts in roles.items() if isinstance(hosts, list)}
+    hosts = pattern.place(nodes, listed)[data_roles.host_role]
+    lacking = [node for node in nodes if node in data_roles.names and node not in hosts]
+    if lacking and data_roles.host_role not in roles:
+        hosts = [node for node in nodes if node in (*hosts, *lacking)]
+        system["roles"] = roles | {data_roles.host_role: hosts}
+    return data_roles.place(hosts) if hosts else {}
+
+
+def write_out_targets(data: TomlTable, pattern: Pattern, nodes_by_data_role: Mapping[str, str]) -> None:
+    """Replace the `target_words` and `data_roles` in faults and links. A node or a region of that name comes first."""
     system, network = dict(children(data.get("system"))), dict(children(data.get("network")))
     own_names = [name for _, name in children(system.get("nodes"))]
     own_names += [name for name, _ in children(network.get("regions"))]
     words = {word: name for word, name in pattern.target_words.items() if word not in own_names}
-    _replace_words(data.get("faults"), words)
-    _replace_words(network.get("links"), words)
+    nodes = {word: node for word, node in nodes_by_data_role.items() if word not in own_names}
+    for tables in (data.get("faults"), network.get("links")):
+        _replace_words(tables, words, ROLE_IN_POINT)
+        _replace_words(tables, nodes, NODE_IN_POINT)
 
 
 def write_out_role_names(system: TomlTable, pattern: Pattern, diagnostics: Diagnostics) -> None:
@@ -123,17 +149,17 @@ def write_out_role_names(system: TomlTable, pattern: Pattern, diagnostics: Diagn
             diagnostics.written_by_path["system", "roles", role] = ("system", "roles", word)
 
 
-def _replace_words(value: object, words: Mapping[str, str]) -> object:
+def _replace_words(value: object, words: Mapping[str, str], word_in_point: re.Pattern[str]) -> object:
     """Return a name with its replacement, and change a list or a table in place."""
     if isinstance(value, str):
         return words.get(value, value)
     if isinstance(value, list):
-        value[:] = [_replace_words(item, words) for item in value]
+        value[:] = [_replace_words(item, words, word_in_point) for item in value]
     elif isinstance(value, dict):
         for key in value.keys() & {*KEYS_WITH_NODES, *TABLES_WITH_NODES}:
-            value[key] = _replace_words(value[key], words)
+            value[key] = _replace_words(value[key], words, word_in_point)
         if isinstance(value.get("failpoint"), str):
-            value["failpoint"] = ROLE_IN_POINT.sub(lambda role: words.get(role[0], role[0]), value["failpoint"])
+            value["failpoint"] = word_in_point.sub(lambda word: words.get(word[0], word[0]), value["failpoint"])
     return value
 
 

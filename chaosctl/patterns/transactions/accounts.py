@@ -17,10 +17,12 @@ commit, TCC, sagas, the outbox and transactional messages differ in how they app
 
 from collections import ChainMap
 from collections.abc import Sequence
-from typing import Annotated, Any, ClassVar
+from functools import lru_cache
+from typing import Annotated, Any, ClassVar, Literal, get_args
 
 from msgspec import Meta
 
+from chaosctl.node.data_roles import DataRoles, spread
 from chaosctl.node.messages import ErrorCode, Message, RpcError
 from chaosctl.node.pattern import MAX_COUNT, Amount, DatabaseOptions, Mode
 from chaosctl.node.role import Database, Role, Transaction
@@ -49,7 +51,7 @@ class TransferOk(Message):
 
 
 class Order(Message):
-    """Buy one unit of an item. Sales, stock and payment are three services."""
+    """Buy one unit of an item. Order, stock and payment are three services."""
 
     customer: str
     item: str
@@ -116,16 +118,40 @@ class AccountOptions(DatabaseOptions, frozen=True):
         return balances | {f"wallet/c{number}": self.balance for number in range(self.customers)}
 
 
-SHOP_HOLDER_INDEX = {"sold": 0, "revenue": 0, "stock": 1, "wallet": 2}
-"""For each kind of shop account, the index of the node that holds it."""
+ShopService = Literal["order", "stock", "payment"]
+
+SHOP_SERVICES: tuple[ShopService, ...] = get_args(ShopService)
+
+SERVICE_BY_KIND: dict[str, ShopService] = {"sold": "order", "revenue": "order", "stock": "stock", "wallet": "payment"}
+"""For each kind of shop account, the service that holds it."""
+
+
+class SequentialCommitOptions(AccountOptions, frozen=True):
+    """The options of a pattern in which the services of an order commit one after the other."""
+
+    only_in: ClassVar = {**AccountOptions.only_in, "commits_first": Mode("items")}
+
+    commits_first: ShopService = "payment"
+    """For orders: the service that commits first, "order", "stock" or "payment". No order is accepted while it is down.
+    The other two follow in the sequence payment, stock, order."""
+
+
+def shop_roles(host_role: str) -> DataRoles:
+    """Return the `Pattern.data_roles` of a pattern whose accounts are on the nodes of `host_role`."""
+    return DataRoles(SHOP_SERVICES, workload="order", host_role=host_role)
+
+
+@lru_cache(maxsize=64)  # Every leg of every order asks for it.
+def _nodes_of_services(holders: tuple[str, ...]) -> dict[str, str]:
+    return spread(SHOP_SERVICES, holders)
 
 
 def holder_of(account: str, holders: tuple[str, ...]) -> str:
     """Return the node that holds an account, such as "a3" or "stock/i0"."""
     kind, is_shop_account, _ = account.partition("/")
-    # With three holders, "a4" is on holders[4 % 3], and every "stock/..." account is on holders[1].
-    index = SHOP_HOLDER_INDEX[kind] if is_shop_account else int(account[1:])
-    return holders[index % len(holders)]
+    if is_shop_account:
+        return _nodes_of_services(holders)[SERVICE_BY_KIND[kind]]
+    return holders[int(account[1:]) % len(holders)]  # With three holders, "a4" is on holders[1].
 
 
 def group_by_holder(legs: Effects, holders: tuple[str, ...]) -> dict[str, Effects]:
@@ -163,6 +189,15 @@ def legs_of(request: Transfer | Order, options: AccountOptions) -> Effects:
         known = f"a0 to a{options.accounts - 1}, {options.items} items and {options.customers} customers"
         raise RpcError(ErrorCode.MALFORMED_REQUEST, f"needs two accounts of {known}, and an amount above 0")
     return legs
+
+
+def legs_in_commit_order(request: Transfer | Order, options: SequentialCommitOptions) -> Effects:
+    """Return `legs_of` a request. For an order, those of the service that commits first move to the front."""
+    legs = legs_of(request, options)
+    if isinstance(request, Transfer):
+        return legs
+    first = [account for account in legs if SERVICE_BY_KIND[account.partition("/")[0]] == options.commits_first]
+    return {account: legs[account] for account in first} | legs
 
 
 def gid_of(request: Transfer | Order) -> str:

@@ -309,6 +309,8 @@ class ColumnSummary(TypedDict):
     """In how many seeds a fault caught no transaction. Empty if there are none."""
     missed_step_advice: NotRequired[str]
     """How to aim that fault."""
+    held_by_targets: NotRequired[dict[str, list[str]]]
+    """The data that each crashed or paused node holds, such as "stock", unless its name says so."""
     over_time: list[Series]
     why: dict[str, SeedWithReason]
     """For each verdict, the first seed that had it."""

@@ -305,6 +305,8 @@ def row_label(row: ComparedMetric) -> str:
 def _notes(document: CompareDocument, names: Sequence[str], told: Sequence[Contrast]) -> Iterator[NoteLine]:
     for text in document["unexcused"]:
         yield NoteLine("Why", text)
+    if holdings := _holdings_of_targets(document, names):
+        yield NoteLine("Targets", printable(" ".join(holdings)))
     for metric in _allowed_anomalies(document):
         yield NoteLine("Allowed", ALLOWED_ANOMALIES.get(metric, f"{metric}, which no check of this design forbids"))
     seeds, needed = document["seeds"], document["seeds_needed"]
@@ -329,6 +331,25 @@ def _notes(document: CompareDocument, names: Sequence[str], told: Sequence[Contr
         yield NoteLine(label, f"{'All variants' if len(own) == len(names) else ', '.join(own)}: {text}")
     if document["slowdown"] > 1:
         yield NoteLine("Adapted", f"All variants ran {document['slowdown']:g} times slower than real time.")
+
+
+def _holdings_of_targets(document: CompareDocument, names: Sequence[str]) -> list[str]:
+    """Return a sentence for each crashed node with a part of the data: "n3 holds stock, but payment in outbox."."""
+    variants: defaultdict[str, defaultdict[str, list[str]]] = defaultdict(lambda: defaultdict(list))
+    for name, column in zip(names, document["columns"], strict=True):
+        for node, roles in column.get("held_by_targets", {}).items():
+            variants[node][" and ".join(roles)].append(name)
+
+    sentences = []
+    for node, variants_by_data in variants.items():
+        clauses = {data: f"{data} in {', '.join(own)}" for data, own in variants_by_data.items()}
+        usual = max(variants_by_data, key=lambda data: len(variants_by_data[data]))
+        if sum(map(len, variants_by_data.values())) == len(names):  # Then the usual data needs no list of variants.
+            clauses[usual] = usual
+        first = clauses.pop(usual)
+        exceptions = f", but {', and '.join(clauses.values())}" if clauses else ""
+        sentences.append(f"{node} holds {first}{exceptions}.")
+    return sentences
 
 
 def _variants_with_lagging_nodes(document: CompareDocument, names: Sequence[str]) -> Iterator[str]:

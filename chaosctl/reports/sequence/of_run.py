@@ -328,6 +328,8 @@ def _roles_of(node: str, leaders: set[str], info: RunInfo) -> tuple[str, ...]:
     """Return the words below a node's name, such as "leader" or "acceptor". `leaders` lead when the diagram begins."""
     if node in leaders:
         return ("leader",)
+    if held := [role for role in info.data_roles_of(node) if role != node]:
+        return tuple(held)
     # Roles that every node has do not tell the nodes apart, so we show them only if nothing else does.
     special_roles = info.special_roles()
     if info.leader_event and not special_roles:

@@ -38,6 +38,8 @@ class Timeline(msgspec.Struct):
     """For each kind of fault, the spans of time in which it was active."""
     anomalies: dict[str, list[int]] = {}
     """When each stale read began, and when each lost write was acknowledged."""
+    held_by_targets: dict[str, list[str]] = {}
+    """The data that each stopped node holds, such as "stock", unless its name says so."""
 
     @classmethod
     def of(cls, run: RunResult, metrics: dict[str, float]) -> "Timeline":
@@ -52,6 +54,10 @@ class Timeline(msgspec.Struct):
         for fault in phases.faults:
             span = (fault.start_ns, max(fault.end_ns, fault.start_ns + 1))  # A fault may take no time.
             timeline.faults.setdefault(fault.row.kind, []).append(span)
+            for node in fault.row.targets if fault.row.fault.stops_node_as else ():
+                held = recording.info.data_roles_of(node)
+                if held and held != [node]:
+                    timeline.held_by_targets[node] = held
         if metrics.get("stale-reads/all"):
             stale = [call for call, is_stale in checked_reads(recording) if is_stale]
             timeline.anomalies["stale reads"] = [call.invoked.time for call in stale]

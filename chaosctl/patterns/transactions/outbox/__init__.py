@@ -6,7 +6,7 @@ twice, and the receiver keeps a second table, the inbox, with every message that
 accounts and writes this row in one local transaction too. No node waits with locked rows. The cost: between the two
 transactions the money is on no account, and every audit can see this.
 
-A transfer has two steps. An order has three: the payment, the stock, the sale. Each receiver puts a message for the
+A transfer has two steps. An order has three, by default payment, stock and sale. Each receiver puts a message for the
 next step into its own outbox. If a receiver refuses a step, for example because of `max_balance`, a message that undoes
 the earlier steps goes back the same way. So "ok" to a client means that the request will be carried out or undone.
 
@@ -150,6 +150,7 @@ OUTBOX = Pattern(
     multi_node_roles=("participant",),
     dedicated_role="broker",
     serving_role="participant",
+    data_roles=accounts.shop_roles("participant"),
     database_role="participant",
     grace=2.0,
     broken=Variants("chaosctl.patterns.transactions.outbox.broken:BROKEN"),

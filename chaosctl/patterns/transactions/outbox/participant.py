@@ -103,12 +103,12 @@ class Participant(Role[OutboxOptions]):
         await self.accept(transfer)
 
     async def on_order(self, order: Order) -> None:
-        """Sell one unit of an item: the payment, then the stock, then the sale."""
+        """Sell one unit of an item. By default, the steps are the payment, then the stock, then the sale."""
         await self.accept(order)
 
     async def accept(self, request: Transfer | Order) -> None:
         """Carry out the first step here, or forward the request to the node that has it."""
-        steps = accounts.group_by_holder(accounts.legs_of(request, self.options), self.holders)
+        steps = accounts.group_by_holder(accounts.legs_in_commit_order(request, self.options), self.holders)
         gid = accounts.gid_of(request)
         first_node = next(iter(steps))
         forward = Forward(gid=gid, steps=list(steps.values()))

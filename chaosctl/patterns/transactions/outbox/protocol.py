@@ -23,7 +23,7 @@ from chaosctl.node.pattern import (
     Timeout,
 )
 from chaosctl.node.tables import ChangedRows, Cursor
-from chaosctl.patterns.transactions.accounts import AccountOptions, holder_of, negate
+from chaosctl.patterns.transactions.accounts import SequentialCommitOptions, holder_of, negate
 from chaosctl.patterns.transactions.events import Effects
 
 
@@ -300,13 +300,13 @@ class Damaged(Event):
 # Options.
 
 
-class OutboxOptions(AccountOptions, frozen=True):
+class OutboxOptions(SequentialCommitOptions, frozen=True):
     """The accounts, the message table, and the timeouts of the protocol.
 
     To test the reconciler, an operator can `damage` a row (`kind`: missing, missing-source, duplicate or amount).
     """
 
-    only_in: ClassVar = {**AccountOptions.only_in, "broker_sync": Mode("broker", "redis")}
+    only_in: ClassVar = {**SequentialCommitOptions.only_in, "broker_sync": Mode("broker", "redis")}
 
     broker: BrokerKind = "embedded"
     """"embedded" sends messages directly, or through the role `broker` if a node has it. "redis" is a real server."""
