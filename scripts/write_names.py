@@ -31,6 +31,7 @@ from chaosctl.cli.schema import tables_in
 from chaosctl.experiment.fault_table import FaultTable
 from chaosctl.experiment.guarantees import PROMISES
 from chaosctl.experiment.model import DISTRIBUTIONS, GENERATED, Latency
+from chaosctl.experiment.review_keys import KEYS_BY_TABLE
 from chaosctl.experiment.table import TableModel, TableWithKinds
 from chaosctl.node.file_points import PHASES, FileCall
 from chaosctl.node.vocabulary import disk_points
@@ -117,6 +118,8 @@ def _reference_names() -> Iterator[str]:
     yield from _built_ins()
     for subject in catalogue().subjects:
         yield from _keys(catalogue().load_scope(subject).model, path="")
+    for path, table in KEYS_BY_TABLE.items():
+        yield from _keys(table, path)
     for file in sorted((ROOT / "schemas").glob("*.schema.json")):
         schema = json.loads(file.read_text("utf-8"))
         yield from _json_fields(schema, schema.get("$defs", {}), file.name.partition(".")[0])

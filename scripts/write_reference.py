@@ -44,6 +44,7 @@ from chaosctl.cli.entries import PatternEntry, catalogue_entries
 from chaosctl.experiment import model
 from chaosctl.experiment.fault_table import FaultTable, Match, When
 from chaosctl.experiment.guarantees import PROMISES
+from chaosctl.experiment.review_keys import KEYS_BY_TABLE
 from chaosctl.experiment.table import TableModel
 from chaosctl.experiment.targets import EntryField, TargetField
 from chaosctl.experiment.toml.docstrings import key_docstrings, option_docstrings
@@ -165,6 +166,7 @@ def _expand(directive: re.Match[str]) -> Iterable[str]:
     argument = directive["argument"]
     writers: dict[str, Callable[[], Iterable[str]]] = {
         "keys": lambda: [_table(KEY_HEADINGS, map(_key_row, keys(directive)))],
+        "review": lambda: [_table(KEY_HEADINGS, _review_rows())],
         "fault": lambda: [inspect.getdoc(load_fault(argument)) or ""],
         "trial": lambda: [inspect.getdoc(TRIALS[argument]) or ""],
         "commands": _commands,
@@ -224,6 +226,18 @@ def _key_row(key: Key) -> tuple[str, ...]:
     if re.search("string|table|any value", type_text) and not has_own_section and not _is_in_example(key):
         meaning += f" Example: `{key.example}`"
     return f"`{name}`", type_text, key.default, meaning
+
+
+def _review_rows() -> Iterator[tuple[str, ...]]:
+    for path, table in KEYS_BY_TABLE.items():
+        for name, field in table.model_fields.items():
+            meaning, default = _split_default(key_docstrings(table)[name])
+            yield (
+                f"`{f'{path}.{name}'.lstrip('.')}`",
+                _type_text(field.rebuild_annotation()),
+                default or "none",
+                meaning,
+            )
 
 
 def _is_in_example(key: Key) -> bool:

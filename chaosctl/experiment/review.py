@@ -33,7 +33,7 @@ from chaosctl.experiment.review_keys import (
     review_paths,
 )
 from chaosctl.experiment.short_forms import threshold_texts, write_out_thresholds
-from chaosctl.experiment.suggestions import join_names, unknown_name_text
+from chaosctl.experiment.suggestions import find_misspelling, join_names, unknown_name_text
 from chaosctl.experiment.toml.diagnostics import Diagnostics, diagnostic_without_line
 from chaosctl.experiment.toml.overrides import apply_overrides, parse_path
 from chaosctl.experiment.toml.parsing import decode, parse, read_experiment_file
@@ -87,14 +87,12 @@ def load_review(path: Path | str, catalogue: Catalogue, overrides: Sequence[str]
 
     An override wins over the keys of every design, unless it names one, as in `designs.hot.system.nodes=3`.
     """
-    if Path(path).suffix in FOREIGN_FILES:
+    if not is_review(path, overrides):
         return None
     text = decode(read_experiment_file(Path(path)), str(path))
     diagnostics = Diagnostics(str(path), text)
     data = parse(text, diagnostics)
     diagnostics.positions = locate(text)
-    if not _is_review(data, overrides):
-        return None
 
     early = [each for each in overrides if _path_of(each)[:1] in ((DESIGNS,), ("faults",))]
     late = [each for each in overrides if each not in early]
@@ -110,10 +108,19 @@ def load_review(path: Path | str, catalogue: Catalogue, overrides: Sequence[str]
     return Review(designs[0].experiment.name, designs, faults)
 
 
-def _is_review(data: TomlTable, overrides: Sequence[str]) -> bool:
-    overridden = deepcopy(data)
-    apply_overrides(overridden, overrides)
-    return any(review_paths(overridden))
+def is_review(path: Path | str, overrides: Sequence[str] = ()) -> bool:
+    """Return whether a file has a key that only a review has. If it cannot be parsed, the ordinary loader says why."""
+    if Path(path).suffix in FOREIGN_FILES or not Path(path).is_file():  # A FIFO can be read only once.
+        return False
+    try:
+        data = parse(decode(read_experiment_file(Path(path)), str(path)), Diagnostics(str(path)))
+    except BadInput:
+        return False
+    apply_overrides(data, overrides)
+    for _, fault in children(data.get("faults")):
+        if isinstance(fault, dict) and find_misspelling(PER_YEAR, fault):
+            return True  # The loader of experiments could not suggest this key.
+    return any(review_paths(data))
 
 
 def _path_of(override: str) -> KeyPath:
@@ -142,9 +149,10 @@ def _check_overridden_designs(data: TomlTable, overrides: Sequence[str]) -> None
 
 def _read_designs(data: TomlTable, diagnostics: Diagnostics) -> dict[str, TomlTable]:
     """Take the designs out of `data`, and return the keys of each."""
-    if report_misspelling(DESIGNS, data, (), diagnostics) or DESIGNS not in data:
+    designs = data.pop(DESIGNS, None)
+    report_misspelling(DESIGNS, data, (), diagnostics)
+    if designs is None:
         return {}
-    designs = data.pop(DESIGNS)
     if not isinstance(designs, dict) or not designs:
         diagnostics.add((DESIGNS,), "must have a table for each design, such as [designs.hot].", at_key=True)
         return {}
@@ -175,6 +183,8 @@ def _read_faults(data: TomlTable, catalogue: Catalogue, diagnostics: Diagnostics
     for number, table in enumerate(tables):
         path = ("faults", number)
         _check_fault_keys(table, path, diagnostics)
+        if table.get("kind") in catalogue.faults and catalogue.load_fault(table["kind"]).is_instant:
+            diagnostics.add((*path, "kind"), "is instantaneous, but a design review needs faults that last.")
         given = {PER_YEAR: table.pop(PER_YEAR)} if PER_YEAR in table else {}
         per_year = builder.build(ReviewFaultKeys, given, path).per_year
         duration_s = _read_duration(table, path, diagnostics)
@@ -237,11 +247,18 @@ def _load_designs(source: _Source, changes_by_design: Mapping[str, TomlTable]) -
             designs.append(_load_design(source, name, changes))
         except BadInput as error:
             for diagnostic in error.diagnostics:
-                names_by_error.setdefault(diagnostic, []).append(name)
+                names_by_error.setdefault(_for_review(diagnostic, name, source.diagnostics), []).append(name)
     if names_by_error:
         errors = [_with_designs(error, names, changes_by_design) for error, names in names_by_error.items()]
         raise BadInput(sorted(errors, key=lambda error: (error.line, error.column)))
     return designs
+
+
+def _for_review(error: Diagnostic, design: str, of_file: Diagnostics) -> Diagnostic:
+    """Point to the design if it lacks a whole table, and drop the example of a fault, whose `at` would be an error."""
+    if error.file == of_file.file and not error.line:
+        return replace(of_file.place_of((DESIGNS, design)), path=error.path, what=error.what)
+    return replace(error, note="") if error.path.startswith("faults[") else error
 
 
 def _with_designs(error: Diagnostic, names: Sequence[str], changes_by_design: Mapping[str, TomlTable]) -> Diagnostic:
@@ -301,6 +318,8 @@ def _check_design_keys(data: TomlTable, catalogue: Catalogue, diagnostics: Diagn
 
 def _read_operator_delay(data: TomlTable, catalogue: Catalogue, diagnostics: Diagnostics) -> float | None:
     """Take `operator_delay` out of `data`, and return it in seconds."""
+    if OPERATOR_DELAY in data:
+        diagnostics.reject((OPERATOR_DELAY,), f'unknown key "{OPERATOR_DELAY}". It belongs to [system].')
     system = data.get("system")
     if not isinstance(system, dict) or report_misspelling(OPERATOR_DELAY, system, ("system",), diagnostics):
         return None

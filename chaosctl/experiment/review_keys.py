@@ -44,6 +44,9 @@ class ReviewFaultKeys(TableModel):
     for `chaosctl compare`. Every fault then needs `per_year`, a `name` and its real `duration`, and runs alone."""
 
 
+KEYS_BY_TABLE: dict[str, type[TableModel]] = {"": ReviewKeys, "system": ReviewSystemKeys, "faults": ReviewFaultKeys}
+"""The keys that a review adds, by the table that has them."""
+
 _SET_BY_REVIEW = "a review chooses the length of each run itself"
 _RUNS_ONCE = "each fault of a review runs alone and once, for its `duration`"
 _STEADY_LOAD = "a review needs a steady `rate` to count the minutes of a year"
@@ -54,6 +57,7 @@ UNUSED_KEYS: dict[KeyPath, str] = {
     ("grace",): _SET_BY_REVIEW,
     ("seed",): "`chaosctl compare` takes its seeds from --first-seed and --seeds",
     ("highlight",): "its table shows the harms and the thresholds",
+    ("generated",): "chaosctl writes it only into the files of runs",
     ("swarm",): "only `chaosctl explore` reads it",
     ("verify",): "only `chaosctl verify` reads it",
     ("workload", "script"): _STEADY_LOAD,
