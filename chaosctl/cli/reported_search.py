@@ -15,15 +15,17 @@ from chaosctl.recording.files.search_documents import CompareDocument, SweepDocu
 from chaosctl.recording.files.verdict_document import Verdict
 from chaosctl.reports.ci.junit import suite_of_search
 from chaosctl.reports.ci.markdown import screen_markdown
-from chaosctl.reports.ci.tidy_csv import MeasuredRun, Measurement
+from chaosctl.reports.ci.tidy_csv import MeasuredRun, Measurement, runs_of_review
 from chaosctl.reports.html.compare_page import compare_page
-from chaosctl.reports.html.search_page import search_page
+from chaosctl.reports.html.search_page import review_page, search_page
 from chaosctl.reports.screen.blocks import Screen
 from chaosctl.reports.screen.layout import print_screen
 from chaosctl.reports.searches.compare_screen import compare_screen
 from chaosctl.reports.searches.finished_search import FinishedSearch
-from chaosctl.reports.searches.saved_searches import COMPARE_FILE
+from chaosctl.reports.searches.review_screen import review_screen
+from chaosctl.reports.searches.saved_searches import COMPARISON_FILES
 from chaosctl.reports.terminal.full import standard_console
+from chaosctl.search.review.document import REVIEW_FILE, ReviewDocument
 
 
 @dataclass
@@ -35,14 +37,23 @@ class ReportedSearch:
     @cached_property
     def search(self) -> FinishedSearch | None:
         """None for a comparison."""
-        return None if self.file.name == COMPARE_FILE else FinishedSearch.read(self.file)
+        return None if self.file.name in COMPARISON_FILES else FinishedSearch.read(self.file)
 
     @cached_property
-    def document(self) -> SweepDocument | VerifyDocument | CompareDocument:
+    def review(self) -> ReviewDocument | None:
+        """None unless it is a design review."""
+        return validate_json(self.file, read_json(self.file), ReviewDocument) if self.file.name == REVIEW_FILE else None
+
+    @cached_property
+    def document(self) -> SweepDocument | VerifyDocument | CompareDocument | ReviewDocument:
+        if self.review:
+            return self.review
         return self.search.document if self.search else validate_json(self.file, read_json(self.file), CompareDocument)
 
     @cached_property
     def screen(self) -> Screen:
+        if self.review:
+            return review_screen(self.review)
         return self.search.screen() if self.search else compare_screen(cast("CompareDocument", self.document))
 
     @property
@@ -60,13 +71,16 @@ class ReportedSearch:
         elif as_markdown:
             print_data(screen_markdown(self.screen))
         else:
-            print_screen(self.screen, standard_console(), is_whole=True)
+            screen = review_screen(self.review, show_all=show_all) if self.review else self.screen
+            print_screen(screen, standard_console(), is_whole=True)
 
     def write_page(self) -> Path:
         """Write the page beside the document, and return its path. That of a comparison stays, with its links."""
         page = self.file.with_suffix(".html")
         if self.search:
             write_text(page, search_page(self.search))
+        elif self.review:
+            write_text(page, review_page(self.review, self.file.parent))
         elif page.is_symlink() or not page.is_file():
             write_text(page, compare_page(cast("CompareDocument", self.document), {}))
         return page
@@ -78,7 +92,10 @@ class ReportedSearch:
     def _sweep(self) -> SweepDocument | None:
         return cast("SweepDocument", self.document) if self.file.stem in ("sweep", "explore") else None
 
-    def csv_rows(self) -> MeasuredRun:
+    def csv_rows(self) -> list[MeasuredRun]:
+        return list(runs_of_review(self.review)) if self.review else [self._summary()]
+
+    def _summary(self) -> MeasuredRun:
         """Return the verdict, with the medians of a sweep. A document does not keep the values of each seed."""
         origin = read_origin(self.file.parent)
         headline = self.screen.headline

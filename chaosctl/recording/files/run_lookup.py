@@ -64,7 +64,8 @@ def runs_of(experiment: Path) -> list[Path]:
 def started_runs_of(experiment: Path) -> list[Path]:
     """Like `runs_of`, but also return the folders that only have the name of a run, because their run.json is lost."""
     named = [path for path in experiment.glob("*") if start_of(path) and path.is_dir() and not path.is_symlink()]
-    named = [path for path in named if not (path / "compare.json").exists()]  # A comparison has such a name too.
+    for document in ("compare.json", "review.json"):  # The folder of a comparison has such a name too.
+        named = [path for path in named if not (path / document).exists()]
     return sorted({*named, *_runs_in(experiment)}, key=_start_order)
 
 

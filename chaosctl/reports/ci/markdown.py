@@ -18,7 +18,7 @@ from rich.console import Console
 
 from chaosctl.recording.files.origin import distinct_name
 from chaosctl.recording.files.stored_run import StoredRun
-from chaosctl.reports.screen.blocks import Screen
+from chaosctl.reports.screen.blocks import PER_YEAR, Matrix, MatrixRow, Screen
 from chaosctl.reports.screen.layout import screen_text
 from chaosctl.reports.screen.of_run import screen_of
 from chaosctl.reports.terminal.full import print_details
@@ -47,7 +47,10 @@ def screen_markdown(screen: Screen) -> str:
     heading = f"## {UNICODE.verdicts.get(result or '', '!')} {escape(label)}: {escape(name)}"
     _first_block, _, other_blocks = screen_text(screen, is_whole=True).partition("\n\n")
     blocks = [heading, escape(", ".join(subject)), f"**{escape(screen.answer)}**" if screen.answer else ""]
-    if other_blocks:
+    if screen.matrix:
+        notes = [f"- {escape(label)}: {escape(text)}" for label, text in [*screen.main_notes, *screen.commands]]
+        blocks += [_matrix_table(screen.matrix), "\n".join(notes)]
+    elif other_blocks:
         blocks.append(code_block(other_blocks))
     return join_nonempty("\n\n", *blocks) + "\n"
 
@@ -57,10 +60,10 @@ def folded(line: str, report: str) -> str:
     return f"<details><summary>{html.escape(line)}</summary>\n\n{report}\n</details>\n"
 
 
-def table(rows: Sequence[Sequence[str]]) -> str:
-    """Return a table whose first row has the headings. All columns but the first are aligned right."""
+def table(rows: Sequence[Sequence[str]], text_columns: int = 1) -> str:
+    """Return a table whose first row has the headings. The columns after the `text_columns` are aligned right."""
     headings, *body = (f"| {' | '.join(map(escape, row))} |" for row in rows)
-    return "\n".join([headings, "|---|" + "---:|" * (len(rows[0]) - 1), *body])
+    return "\n".join([headings, "|" + "---|" * text_columns + "---:|" * (len(rows[0]) - text_columns), *body])
 
 
 def escape(text: str) -> str:
@@ -71,3 +74,19 @@ def escape(text: str) -> str:
 def code_block(text: str) -> str:
     """Fence a text. Three backticks in it are spaced out, because they would end the block early."""
     return f"```text\n{text.replace('```', '` ` `')}\n```"
+
+
+def _matrix_table(matrix: Matrix) -> str:
+    """Return one row for each design. Markdown has no lines within a row, so each sum of a year gets a column."""
+    summed = list(dict.fromkeys(line.label for row in matrix.rows for line in row.lines if line.per_year))
+    rows = [["design", *map(", ".join, matrix.headings), *(f"{label} {PER_YEAR}" for label in summed)]]
+    for row in matrix.rows:
+        sums = {line.label: line.per_year for line in row.lines}
+        cells = [_matrix_cell(row, number) for number in range(len(matrix.headings))]
+        rows.append([row.name, *cells, *(sums.get(label, "") for label in summed)])
+    return table(rows, text_columns=1 + len(matrix.headings))
+
+
+def _matrix_cell(row: MatrixRow, number: int) -> str:
+    harms = [f"{line.label} {line.cells[number]}" for line in row.lines if line.cells[number]]
+    return join_nonempty(" ", UNICODE.verdicts[row.results[number]], "; ".join(harms))

@@ -18,12 +18,14 @@ from itertools import chain
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple, Self
 
+from chaosctl.analysis.facts.phases import ALL
 from chaosctl.analysis.metrics import load
-from chaosctl.recording.files.measurements import MetricKey
+from chaosctl.recording.files.measurements import REGION_PREFIX, MetricKey
 from chaosctl.recording.files.origin import read_origin
 from chaosctl.recording.files.search_documents import LabelPart
 from chaosctl.recording.files.stored_run import read_run
 from chaosctl.reports.searches.search_result import search_result_file
+from chaosctl.search.review.document import Estimate, ReviewCell, ReviewDocument, ReviewedFault
 from chaosctl.support.text import escape_controls
 
 if TYPE_CHECKING:
@@ -54,6 +56,14 @@ class Measurement(NamedTuple):
         at_least, at_most = map(float, bounds or (value, value))
         return cls(value, unit, is_lower_bound, at_least, None if is_lower_bound else at_most)
 
+    @classmethod
+    def of_estimate(cls, estimate: Estimate | None, unit: str) -> Self:
+        """Return the middle of an estimate's bounds, or its lower bound."""
+        if estimate is None:
+            return cls(None, unit)
+        low, high = estimate["low"], estimate["high"]
+        return cls(low if high is None else (low + high) / 2, unit, high is None, low, high)
+
 
 @dataclass
 class MeasuredRun:
@@ -64,7 +74,7 @@ class MeasuredRun:
     seed: int | None = None
     verdict: str = "error"
     caveat: str = ""
-    """A reason to distrust the values: "incomplete" or "busy-machine". Empty if there is none."""
+    """A reason to distrust the values: "incomplete", "busy-machine" or "projected". Empty if there is none."""
     run: str = ""
     """The folder of the run, if it has one."""
     label: Sequence[LabelPart] = ()
@@ -141,6 +151,34 @@ def runs_of_sweep(sweep: "Sweep", variant: str, label: Sequence[LabelPart] = ())
         yield MeasuredRun(name, variant, result.seed, result.verdict, caveat, result.folder, label, values)
     for seed in sorted(sweep.worker_crashes):
         yield MeasuredRun(name, variant, seed, label=label)
+
+
+def runs_of_review(document: ReviewDocument) -> Iterator[MeasuredRun]:
+    """Yield each cell, with the values of one occurrence of its fault."""
+    for design in document["designs"]:
+        for fault, cell in zip(document["faults"], design["cells"], strict=True):
+            label = [LabelPart(key="design", value=design["name"]), LabelPart(key="fault", value=fault["name"])]
+            caveat = "projected" if cell["is_projected"] else ""
+            values = _values_of_cell(cell, fault)
+            yield MeasuredRun(
+                document["name"], design["name"], cell["seed"], cell["verdict"], caveat, label=label, values=values
+            )
+
+
+def _values_of_cell(cell: ReviewCell, fault: ReviewedFault) -> dict[MetricKey, Measurement]:
+    by_name = {
+        "per-year": Measurement.of(fault["per_year"], "count", (), is_lower_bound=False),
+        "duration": Measurement.of(fault["duration_s"], "s", (), is_lower_bound=False),
+        "bad-minutes": Measurement.of_estimate(cell["bad_minutes"], "min"),
+        "lost-writes": Measurement.of_estimate(cell["lost_writes"], "count"),
+    }
+    if cell["harms"]:
+        by_name["failing-share"] = Measurement.of(cell["failing_share"], "share", (), is_lower_bound=False)
+    values = {MetricKey(name, ALL): value for name, value in by_name.items()}
+    for harm in cell["harms"]:
+        for slices in [(), *((REGION_PREFIX + region,) for region in harm["regions"])]:
+            values[MetricKey(harm["name"], ALL, slices)] = Measurement.of_estimate(harm["seconds"], "s")
+    return values
 
 
 def safe_cells(cells: Mapping[str, object]) -> dict[str, object]:

@@ -12,6 +12,8 @@ STRIP_CELLS = 48
 DETAIL = "Detail"
 """The label of the notes that only a whole report shows."""
 
+PER_YEAR = "per year"
+
 
 class Headline(NamedTuple):
     """The first line."""
@@ -57,6 +59,38 @@ class ValueTable(NamedTuple):
     rows: Sequence[Sequence[str]]
     meanings: Mapping[str, str] = {}
     """A few words on what a name stands for. They take the place of the empty cells before the last one of its row."""
+
+
+class MatrixLine(NamedTuple):
+    """One harm of one design. It has a cell for each fault, which may be empty."""
+
+    label: str
+    cells: Sequence[str]
+    per_year: str = ""
+
+
+class MatrixRow(NamedTuple):
+    """One design, with its verdict under each fault."""
+
+    name: str
+    results: Sequence[Verdict]
+    lines: Sequence[MatrixLine]
+    """The first one stands beside the name and the signs."""
+    pages: Sequence[str]
+    """For each fault, the link to the page of its run, if it has one."""
+
+    @property
+    def further_lines(self) -> list[MatrixLine]:
+        """The lines below the first, without one that has only a sum of 0, for which a terminal has no room."""
+        return [line for line in self.lines[1:] if any(line.cells) or line.per_year != "0"]
+
+
+class Matrix(NamedTuple):
+    """Designs against faults."""
+
+    headings: Sequence[tuple[str, str]]
+    """The name of each fault, and how often it strikes for how long."""
+    rows: Sequence[MatrixRow]
 
 
 class TrendRun(NamedTuple):
@@ -130,9 +164,10 @@ class Screen:
     strip: Strip | None = None
     trends: Trends | None = None
     table: ValueTable | None = None
+    matrix: Matrix | None = None
     steps: Sequence[StepLine] = ()
     notes: Sequence[NoteLine] = ()
-    """The most important first, because a terminal shows only three lines of them."""
+    """The most important first, because a terminal shows only three lines of them, except below a matrix."""
     commands: Sequence[NextCommand] = ()
 
     @property

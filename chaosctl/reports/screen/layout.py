@@ -16,6 +16,7 @@ from chaosctl.reports.screen.blocks import (
     STRIP_CELLS,
     GateLine,
     Headline,
+    Matrix,
     NextCommand,
     NoteLine,
     Screen,
@@ -24,6 +25,7 @@ from chaosctl.reports.screen.blocks import (
     Trends,
     ValueTable,
 )
+from chaosctl.reports.screen.matrix_lines import matrix_lines
 from chaosctl.reports.screen.trend_lines import trend_lines
 from chaosctl.reports.wording.formatting import glue_units, time_ticks
 from chaosctl.reports.wording.symbols import UNICODE, Symbols, symbols_for
@@ -65,6 +67,7 @@ def screen_lines(screen: Screen, symbols: Symbols, *, is_whole: bool = False) ->
         list(_strip_lines(screen.strip, name_width, symbols)) if screen.strip else [],
         list(_trend_lines(screen.trends, name_width, symbols)) if screen.trends else [],
         list(_table_lines(screen.table, name_width, symbols)) if screen.table else [],
+        list(_matrix_lines(screen.matrix, symbols)) if screen.matrix else [],
     ]
     last_lines = list(_last_lines(screen, symbols, is_whole=is_whole))
     free_rows = sys.maxsize if is_whole else ROWS - 1 - sum(map(len, [*blocks, screen.steps, last_lines]))
@@ -169,6 +172,13 @@ def _trend_lines(trends: Trends, name_width: int, symbols: Symbols) -> Iterator[
         yield Text.assemble(INDENT, line)
 
 
+def _matrix_lines(matrix: Matrix, symbols: Symbols) -> Iterator[Text]:
+    for line in matrix_lines(matrix, COLUMNS - len(INDENT), symbols, STYLES):
+        indented = Text.assemble(INDENT, line)
+        indented.rstrip()
+        yield indented
+
+
 def _axis(end_ns: int) -> str:
     axis = ""
     for time_ns, label in time_ticks(end_ns, MAX_TICKS):
@@ -222,7 +232,7 @@ def _step_lines(steps: Sequence[StepLine], symbols: Symbols, free_rows: int) -> 
 
 def _last_lines(screen: Screen, symbols: Symbols, *, is_whole: bool) -> Iterator[Text]:
     """Yield the first notes and the commands, whose labels share a column."""
-    note_lines = sys.maxsize if is_whole else MAX_NOTE_LINES
+    note_lines = sys.maxsize if is_whole or screen.matrix else MAX_NOTE_LINES  # They say what a matrix leaves out.
     notes = screen.notes if is_whole else screen.main_notes[:note_lines]
     entries: list[NoteLine | NextCommand] = [*notes, *screen.next_steps]
     width = max((text_width(entry.label) for entry in entries), default=0)

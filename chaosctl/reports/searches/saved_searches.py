@@ -12,10 +12,11 @@ from chaosctl.recording.files.folder import LAST_COMMAND_FILE, RUN_FILE, safe_jo
 from chaosctl.recording.files.origin import read_origin
 from chaosctl.recording.files.run_lookup import read_last_command, runs_of
 from chaosctl.reports.searches.finished_search import FinishedSearch
+from chaosctl.search.review.document import REVIEW_FILE
 from chaosctl.support.errors import BadInput
 
 SEARCH_COMMANDS = ("explore", "sweep", "verify")
-COMPARE_FILE = "compare.json"
+COMPARISON_FILES = ("compare.json", REVIEW_FILE)
 
 RESUME_ADVICE = "To resume its simulations, run the same command again."
 
@@ -25,21 +26,27 @@ def search_files(experiment: Path) -> list[Path]:
     return [file for name in SEARCH_COMMANDS for file in sorted(experiment.glob(f"{name}*/{name}.json"))]
 
 
+def comparison_files(folder: Path) -> list[Path]:
+    """Return the documents of the comparisons and design reviews in RESULTS/compare, the oldest first."""
+    files = [file for name in COMPARISON_FILES for file in folder.glob(f"*/{name}")]
+    return sorted(file for file in files if not file.parent.is_symlink())  # Skip the link `latest`.
+
+
 def newest_document(folder: Path) -> Path | None:
     """Return the document of the search or comparison that a folder stands for, or None if it stands for a run.
 
     It is either the folder of that document, or RESULTS/EXPERIMENT. Raises BadInput if a document is damaged.
     """
-    for name in (*(f"{command}.json" for command in SEARCH_COMMANDS), COMPARE_FILE):
+    for name in (*(f"{command}.json" for command in SEARCH_COMMANDS), *COMPARISON_FILES):
         if not (folder / RUN_FILE).exists() and (folder / name).exists():
             return safe_join(folder, name)
     files = [file for name in SEARCH_COMMANDS for file in folder.glob(f"{name}/{name}.json")]
     for file in sorted(files, key=_written_ns, reverse=True):
         if is_after_all_runs(FinishedSearch.read(safe_join(folder, file.stem, file.name))):
             return file
-    comparisons = [file for file in folder.glob(f"*/{COMPARE_FILE}") if not file.parent.is_symlink()]
+    comparisons = comparison_files(folder)
     if comparisons and not runs_of(folder):
-        newest = max(comparisons, key=lambda file: file.parent.name)
+        newest = comparisons[-1]
         return safe_join(newest.parent, newest.name)
     return None
 
@@ -65,7 +72,7 @@ def documents_since_last_run(results: Path) -> list[Path]:
             last_run_ns = max(last_run_ns, _written_ns(results / LAST_COMMAND_FILE))
     documents = []
     for folder in experiments:
-        candidates = [*search_files(folder), *folder.glob(f"*/{COMPARE_FILE}")]
+        candidates = [*search_files(folder), *comparison_files(folder)]
         if any(_written_ns(file) >= last_run_ns for file in candidates) and (file := newest_document(folder)):
             documents.append(file)
     return sorted(documents, key=_written_ns)

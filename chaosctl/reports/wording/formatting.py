@@ -72,7 +72,7 @@ def time_ticks(end_ns: int, max_steps: int) -> list[tuple[int, str]]:
 
 def glue_units(text: str) -> str:
     """Return a text in which no line can break between a number and its unit, as in "103 ms"."""
-    return re.sub(r"(?<=\d) (?=(s|ms)\b|%)|(?<=[<≥]) (?=\d)", "\N{NO-BREAK SPACE}", text)
+    return re.sub(r"(?<=\d) (?=(s|ms|min|h)\b|%)|(?<=[<≥]) (?=\d)", "\N{NO-BREAK SPACE}", text)
 
 
 def first_paragraph(text: str) -> str:

@@ -14,6 +14,7 @@ import math
 from collections.abc import Callable, Collection, Sequence
 
 from chaosctl.support.text import with_unit
+from chaosctl.support.units import S_PER_HOUR, S_PER_MINUTE
 
 MAX_DECIMALS = 6
 
@@ -52,6 +53,24 @@ def bounds_text(bounds: Sequence[float], unit: str, limits: Collection[float] = 
     return _with_unit(f"{_digits(low, unit, limits, math.floor)}–{high_digits}", unit)
 
 
+def long_time_text(low_s: float, high_s: float | None, *, has_hours: bool = True) -> str:
+    """Return the bounds of a time that may be hours: "0.6–1.4 s", "10 min", or "≥ 4 h" if there is no upper one.
+
+    Seconds are rounded outwards. Minutes and hours go to the nearest, or a doubt of a second would read "10–11 min".
+    """
+    unit, unit_s = "s", 1
+    if has_hours and low_s >= 2 * S_PER_HOUR:
+        unit, unit_s = "h", S_PER_HOUR
+    elif low_s >= 2 * S_PER_MINUTE:
+        unit, unit_s = "min", S_PER_MINUTE
+    if high_s is None:
+        return f"≥ {_short_digits(low_s / unit_s, math.floor)} {unit}"
+    is_range_of_seconds = unit == "s" and low_s < high_s
+    low = _short_digits(low_s / unit_s, math.floor if is_range_of_seconds else round)
+    high = _short_digits(high_s / unit_s, math.ceil if is_range_of_seconds else round)
+    return f"{low} {unit}" if low == high else f"{low}–{high} {unit}"
+
+
 def in_one_notation(cells: Sequence[str]) -> list[str]:
     """Return a row in which "< 0.3 s" is "0–0.3 s" if another cell is a range, so that the two can be compared."""
     has_range = any("–" in cell for cell in cells)
@@ -84,6 +103,14 @@ def _digits(value: float, unit: str, limits: Collection[float], rounding: Roundi
     if unit == "s" and shown:  # Times keep their zeros, so that they line up.
         return f"{shown:.{decimals}f}"
     return f"{shown:z.{decimals}f}".removesuffix("." + "0" * decimals)
+
+
+def _short_digits(number: float, rounding: Rounding) -> str:
+    """Return a whole number from 10 on. A smaller one has a decimal, or as many as it needs to differ from 0."""
+    decimals = 1 if number < 10 else 0
+    while 0 < number < 10**-decimals and decimals < MAX_DECIMALS:
+        decimals += 1
+    return f"{rounding(round(number * 10**decimals, MAX_DECIMALS)) / 10**decimals:,.10g}"
 
 
 def _usual_decimals(number: float, unit: str) -> int:

@@ -73,7 +73,7 @@ ASCII = Symbols(
     ellipsis="...",
     replacements={
         **str.maketrans("│┃┊├┤┼─◄►●‖✗⋮╏", "|H:+++-<>*=x:#"),
-        **str.maketrans("✓·━▁▂▃▄▅▆▇█▲✕╫–", "+.=1234567#^x|-"),
+        **str.maketrans("✓·━▁▂▃▄▅▆▇█▲✕╫–×", "+.=1234567#^x|-*"),
         ord("≥"): ">=",
         ord("→"): "->",
         ord("↛"): "-/>",

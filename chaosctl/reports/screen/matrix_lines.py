@@ -1,0 +1,99 @@
+"""Draws a `Matrix` as lines of text. Columns that do not fit beside each other continue in a further block.
+
+              leader-crash  link-cut       per year
+              4 × 30 min    6 × 10 min
+hot           ✓ 0.6–1.4 s   ✗ 0.6–1.4 s        11 s
+  writes lost                 for 10 min    ~20,000
+"""
+
+from collections.abc import Iterator, Mapping, Sequence
+from itertools import chain
+
+from rich.text import Text
+
+from chaosctl.recording.files.verdict_document import Verdict
+from chaosctl.reports.screen.blocks import PER_YEAR, Matrix
+from chaosctl.reports.wording.symbols import Symbols
+from chaosctl.support.text import align_right, text_width
+
+GAP = "  "
+SIGN_WIDTH = 2
+"""A sign and its space. Only the first line of a design has signs, so the labels of the others may use that room."""
+
+Column = list[Text]
+"""The two parts of a heading, and then a cell for each line of each design."""
+
+
+def matrix_lines(matrix: Matrix, width: int, symbols: Symbols, styles: Mapping[Verdict | None, str]) -> Iterator[Text]:
+    """Yield lines of at most `width` columns, unless a single column is wider."""
+    columns = [_fault_column(matrix, number, symbols, styles) for number in range(len(matrix.headings))]
+    totals = [PER_YEAR, ""]
+    for row in matrix.rows:
+        totals += [symbols.spell(line.per_year) for line in (row.lines[0], *row.further_lines)]
+    total_width = max(map(text_width, totals))
+    columns.append([Text(align_right(total, total_width)) for total in totals])
+
+    labels, name_width = _labels(matrix)
+    blocks = _blocks(columns, width - name_width)
+    with_broken_names = _blocks(list(map(_with_broken_name, columns)), width - name_width)
+    if len(with_broken_names) < len(blocks):
+        blocks = with_broken_names
+    for number, block in enumerate(blocks):
+        if number:
+            yield Text()
+        yield from _block_lines(block, labels, name_width)
+
+
+def _labels(matrix: Matrix) -> tuple[list[str], int]:
+    """Return what each line begins with, and the position of the first column."""
+    labels, widths = [], []
+    for row in matrix.rows:
+        further = [GAP + line.label for line in row.further_lines]
+        labels += [row.name, *further]
+        widths += [text_width(row.name + GAP), *(text_width(f"{label} ") - SIGN_WIDTH for label in further)]
+    return labels, max(widths)
+
+
+def _fault_column(matrix: Matrix, number: int, symbols: Symbols, styles: Mapping[Verdict | None, str]) -> Column:
+    column = [Text(symbols.spell(part)) for part in matrix.headings[number]]
+    for row in matrix.rows:
+        first, *others = (symbols.spell(line.cells[number]) for line in (row.lines[0], *row.further_lines))
+        result = row.results[number]
+        column.append(Text.assemble((symbols.verdicts[result], styles[result]), " ", first))
+        column += [Text(" " * SIGN_WIDTH + other) for other in others]
+    return column
+
+
+def _with_broken_name(column: Column) -> Column:
+    """Give the name a second line, and use it after the last hyphen if the name is what makes the column wide."""
+    name, *others = column
+    start, hyphen, end = name.plain.rpartition("-")
+    if name.cell_len <= _width(others):
+        return [Text(), *column]
+    return [Text(start + hyphen), Text(end), *others]
+
+
+def _blocks(columns: Sequence[Column], room: int) -> list[list[Column]]:
+    """Fill one block after the other. The sums, which come last, never stand alone."""
+    *faults, last_fault, totals = columns
+    blocks: list[list[Column]] = [[]]
+    for group in [*([fault] for fault in faults), [last_fault, totals]]:
+        needed = sum(_width(column) + len(GAP) for column in chain(blocks[-1], group)) - len(GAP)
+        if blocks[-1] and needed > room:
+            blocks.append([])
+        blocks[-1] += group
+    return blocks
+
+
+def _block_lines(block: Sequence[Column], labels: Sequence[str], name_width: int) -> Iterator[Text]:
+    heading_count = len(block[0]) - len(labels)
+    for number, label in enumerate([*[""] * heading_count, *labels]):
+        cells = Text(" " * name_width, style="dim" if number < heading_count else "")
+        for column in block:
+            cells += column[number] + " " * (_width(column) - column[number].cell_len) + GAP
+        if cells.plain.strip():
+            yield Text.assemble(label, cells[text_width(label) :])
+
+
+def _width(column: Column) -> int:
+    return max(cell.cell_len for cell in column)
