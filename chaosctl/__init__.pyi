@@ -42,6 +42,7 @@ from chaosctl.node.pattern import Pattern as Pattern
 from chaosctl.node.pattern import RequestTimeout as RequestTimeout
 from chaosctl.node.pattern import Retry as Retry
 from chaosctl.node.pattern import Timeout as Timeout
+from chaosctl.node.pattern import Tries as Tries
 from chaosctl.node.pattern import VulnerableStep as VulnerableStep
 from chaosctl.node.pattern import majority as majority
 from chaosctl.node.role import Role as Role

@@ -64,6 +64,10 @@ class Fault(FaultTable):
         """Return the typical delay of a message or an fsync. It is infinite unless the fault only slows them down."""
         return inf
 
+    def may_worsen_with_time(self) -> bool:
+        """Return whether hours of it may do harm of which seconds show no sign, as when a queue slowly fills."""
+        return False
+
     def has_hit_single_messages(self, hit: Hit, touched: int) -> bool:
         """Return whether an occurrence has hit a few messages that it declares, in place of lasting for some time.
 

@@ -439,6 +439,9 @@ class Loss(LinkFault):
     def impose(self, effect: Effect) -> None:
         effect.loss = self.probability
 
+    def may_worsen_with_time(self) -> bool:
+        return self.probability < 1  # The longer it lasts, the longer its worst streak of losses.
+
     def share(self) -> float:
         return self.probability
 
@@ -626,6 +629,9 @@ class Bandwidth(LinkFault):
 
     def impose(self, effect: Effect) -> None:
         effect.bandwidth = float(self.bytes_per_second)
+
+    def may_worsen_with_time(self) -> bool:
+        return True
 
     def effect_phrase(self) -> str:
         return f"limited to {self.bytes_per_second} bytes per second per link"

@@ -89,3 +89,14 @@ class Backoff:
 def longest_wait_s(first_s: float) -> float:
     """Return the longest time between two attempts, for a backoff whose first wait is `first_s`."""
     return first_s * MAX_BACKOFF_FACTOR * (1 + JITTER)
+
+
+def total_wait_s(first_s: float, waits: int) -> float:
+    """Return the longest time that this many waits take together, for a backoff whose first wait is `first_s`."""
+    total_s = 0.0
+    wait_s = first_s * (1 + JITTER)
+    while waits and wait_s < longest_wait_s(first_s):
+        total_s += wait_s
+        wait_s *= 2
+        waits -= 1
+    return total_s + waits * longest_wait_s(first_s)

@@ -21,6 +21,7 @@ from chaosctl.analysis.metrics.metric import Interval, Observed
 from chaosctl.analysis.metrics.transactions import doubts_by_node
 from chaosctl.analysis.metrics.transfers import partial_commit_intervals
 from chaosctl.experiment.targets import RandomOf, target_entries
+from chaosctl.experiment.values import TomlTable, toml_text
 from chaosctl.faults.row import FaultRow
 from chaosctl.node.pattern import VulnerableStep
 from chaosctl.recording.event_types.transactions import HeuristicDecision
@@ -59,7 +60,7 @@ def missed_step(recording: Recording) -> MissedStep | None:
     observed = Observed(recording)
     outages = [fault for fault in observed.phases.faults if fault.row.silences_node]
     for fault in sorted(outages, key=_length_ns, reverse=True):
-        trigger = _trigger_for(fault.row, step, recording)
+        trigger = trigger_for(fault.row, recording)
         if not trigger:
             continue
         if _shows_cost(fault, _waits(step, observed), observed):
@@ -106,8 +107,11 @@ def _shows_cost(fault: FaultPeriod, waits: list[Interval], observed: Observed) -
     return any(_outlasts(wait, fault) and _length_ns(wait) > MUCH_LONGER * ordinary_ns for wait in waits)
 
 
-def _trigger_for(row: FaultRow, step: VulnerableStep, recording: Recording) -> str:
-    """Return the `when` that aims a fault at the step, or "" if the fault hits nothing that the step relies on."""
+def trigger_for(row: FaultRow, recording: Recording) -> TomlTable | None:
+    """Return the `when` that aims a fault at the step, or None if the fault stops nothing that the step relies on."""
+    step = recording.info.contract.vulnerable_step
+    if step is None or not row.silences_node:
+        return None
     at_step = Counter(event.node for event in node_events(recording, step.event))
     coordinators = set(recording.info.placement.get(step.coordinator, ()))
     participants: set[str] = set()
@@ -118,10 +122,10 @@ def _trigger_for(row: FaultRow, step: VulnerableStep, recording: Recording) -> s
     lost_peers = {node: _count_lost_peers(row, node, coordinators or participants, step) for node in at_step}
     if any(lost_peers.values()):
         node = max(at_step, key=lambda node: (lost_peers[node], at_step[node]))  # The busiest fires soonest.
-        return f'{{ event = "{step.event}", node = "{node}" }}'
+        return {"event": step.event, "node": node}
     if at_step and not row.cuts and (coordinators | participants).intersection(row.targets):
-        return f'{{ event = "{step.event}" }}'
-    return ""
+        return {"event": step.event}
+    return None
 
 
 def _count_lost_peers(row: FaultRow, node: str, peers: set[str], step: VulnerableStep) -> int:
@@ -136,8 +140,8 @@ def _count_lost_peers(row: FaultRow, node: str, peers: set[str], step: Vulnerabl
     return count
 
 
-def _advice(row: FaultRow, trigger: str, recording: Recording) -> str:
-    advice = f"set when = {trigger}"
+def _advice(row: FaultRow, trigger: TomlTable, recording: Recording) -> str:
+    advice = f"set when = {toml_text(trigger)}"
     is_drawn = any(entry == "random" or isinstance(entry, RandomOf) for entry in target_entries(row.fault.target))
     if is_drawn:  # The trigger fits only the nodes that this run has drawn.
         nodes = ", ".join(f'"{node}"' for node in row.targets)

@@ -21,6 +21,7 @@ from chaosctl.node.pattern import (
     RequestTimeout,
     Retry,
     Timeout,
+    Tries,
 )
 from chaosctl.node.tables import ChangedRows, Cursor
 from chaosctl.patterns.transactions.accounts import SequentialCommitOptions, holder_of, negate
@@ -321,7 +322,7 @@ class OutboxOptions(SequentialCommitOptions, frozen=True):
     """How often a node reads its message table."""
     retry_interval: Retry = 0.1
     """Time until an unacknowledged message is retried."""
-    max_attempts: int = 5
+    max_attempts: Tries = 5
     """Attempts after which a message is left to reconciliation."""
     reconcile_interval: Interval = 0.5
     """How often nodes compare sent and received messages."""
