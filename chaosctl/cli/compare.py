@@ -1,12 +1,13 @@
 """`chaosctl compare`: run several experiments, or variants of one, with the same seeds and tabulate the results.
 
-This module turns the options into columns, and prints and saves the result. `search/compare/` runs the columns.
+This module turns the options into columns, and prints and saves the result. `search/compare/` runs the columns. A
+design review goes to review.py instead.
 
 A *column* is one variant, with its runs for all seeds. All output is rendered from the *document*, which is saved as
 compare.json.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
@@ -28,6 +29,7 @@ from chaosctl.cli.output import (
     write_page,
 )
 from chaosctl.cli.progress import searching
+from chaosctl.cli.review import ReviewOutput, review_markdown, run_and_save
 from chaosctl.experiment.library import find_experiment
 from chaosctl.experiment.load import load_file
 from chaosctl.experiment.model import Experiment
@@ -42,6 +44,7 @@ from chaosctl.reports.ci import github, markdown, tidy_csv
 from chaosctl.reports.screen.blocks import Screen
 from chaosctl.reports.screen.layout import headline_text, print_screen, screen_lines, screen_text
 from chaosctl.reports.searches.compare_screen import DETAILS_FILE, compare_screen, details_table
+from chaosctl.reports.searches.review_screen import review_screen
 from chaosctl.reports.terminal.full import standard_console
 from chaosctl.reports.wording.formatting import first_paragraph
 from chaosctl.reports.wording.symbols import UNICODE
@@ -59,13 +62,23 @@ from chaosctl.search.compare import (
 from chaosctl.search.compare.columns import ColumnSpec, list_columns
 from chaosctl.search.compare.document import as_document
 from chaosctl.search.compare.loading import load_with_equal_timers
+from chaosctl.search.compare.names import MAX_NAME_WIDTH, variant_names
+from chaosctl.search.compare.review_rows import load_rows
 from chaosctl.search.pool import simulation_pool
+from chaosctl.search.review.document import ReviewDocument
 from chaosctl.support.errors import BadInput, ExitCode, resolve_all
-from chaosctl.support.text import align_table, printable
+from chaosctl.support.text import align_table, printable, text_width
 from chaosctl.support.user_code import is_user_file
 
 DEFAULT_SEEDS = {"simulation": 20, "processes": 4}
 """Number of seeds by runtime."""
+
+NOT_FOR_REVIEWS = {
+    "--processes": "a design review is always simulated, because its faults last minutes or hours.",
+    "--broken": "a design review has no broken variants. To review one, add a design with `system.broken`.",
+    "--metric": "a design review shows only harms. To judge another metric, add it to `expect.thresholds`.",
+}
+"""Why a design review rejects each of these options."""
 
 
 def compare(
@@ -79,7 +92,10 @@ def compare(
         typer.Option(metavar="KEY=VALUES", help="Add a column for each value: workload.clients=1,4,16."),
     ] = None,
     seeds: Annotated[
-        int | None, typer.Option(min=1, metavar="NUMBER", help="Number of seeds. Default: 20, or 4 with --processes")
+        int | None,
+        typer.Option(
+            min=1, metavar="NUMBER", help="Number of seeds. Default: 20, 4 with --processes, or 1 for a design review"
+        ),
     ] = None,
     first_seed: FirstSeed = 0,
     simulate: Annotated[
@@ -96,16 +112,20 @@ def compare(
     dask: Dask = None,
     overrides: Overrides = None,
     results: Results = Path("results"),
-    details: Annotated[bool, typer.Option("--all", help="Also show every metric, with its range and change.")] = False,
+    details: Annotated[
+        bool,
+        typer.Option("--all", help="Also show every metric, with its range and change, or the command of each cell."),
+    ] = False,
     as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object.")] = False,
     as_markdown: Annotated[bool, typer.Option("--markdown", help="Print Markdown.")] = False,
     as_csv: AsCsv = False,
-    as_html: Annotated[bool, typer.Option("--html", help="Also write compare.html.")] = False,
+    as_html: Annotated[bool, typer.Option("--html", help="Also write compare.html, or review.html.")] = False,
 ) -> None:
     """Run variants side by side with the same seeds.
 
     Each experiment, broken variant or value becomes a column. If you repeat --vary, chaosctl runs every combination. A
-    broken variant is expected to fail on at least one seed.
+    broken variant is expected to fail on at least one seed. A file whose faults have `per_year` gives the table of a
+    design review: its designs against its faults, with the cost per year.
 
     Example: chaosctl compare raft-election/leader-crash --vary system.nodes=3,5,7
     """
@@ -118,6 +138,19 @@ def compare(
     resolve_all(_require_known_metric, metrics)
 
     first_file, *_ = resolve_all(find_experiment, experiments)
+    if review := load_rows(experiments, vary, overrides):
+        _refuse_for_review({"--processes": simulate is False, "--broken": bool(broken), "--metric": bool(metrics)})
+        origin = Origin.of(first_file, overrides, *experiments[1:], *(f"--vary {each}" for each in vary))
+        output = ReviewOutput(
+            as_json=as_json, as_markdown=as_markdown, as_csv=as_csv, as_html=as_html, show_all=details
+        )
+        seed_range = range(first_seed, first_seed + (seeds or 1))
+        reviewed = run_and_save(review, seed_range, results, origin, dask)
+        output.write(reviewed)
+        if in_github():
+            _report_review_to_github(reviewed, first_file)
+        raise typer.Exit(reviewed["exit_code"])
+
     specs = _list_specs(experiments, broken_variants, vary, overrides)
     runtime = _choose_runtime(specs, overrides, dask, simulate=simulate)
     seed_range = range(first_seed, first_seed + (seeds or DEFAULT_SEEDS[runtime]))
@@ -142,7 +175,7 @@ def compare(
     elif as_csv:
         _print_csv(comparison, screen)
     elif as_markdown:
-        print_data(_markdown(screen, document, details=details))
+        print_data(_markdown(document, details=details))
     else:
         print_screen(screen, standard_console(), is_whole=details)
         if details:
@@ -150,7 +183,7 @@ def compare(
     if as_html:
         _write_html(comparison, document, folder)
     if in_github():
-        _report_to_github(screen, document, first_file)
+        _report_to_github(screen, document["exit_code"], _markdown(document, details=True), first_file)
     raise typer.Exit(document["exit_code"])
 
 
@@ -160,6 +193,12 @@ def compare(
 def _require_known_metric(name: str) -> None:
     if name not in METRICS and not is_user_file(name):
         raise BadInput([diagnostic_without_line("--metric", unknown_name_text("metric", name, sorted(METRICS)))])
+
+
+def _refuse_for_review(is_given_by_option: Mapping[str, bool]) -> None:
+    given = [option for option, is_given in is_given_by_option.items() if is_given]
+    if given:
+        raise BadInput([diagnostic_without_line(option, NOT_FOR_REVIEWS[option]) for option in given])
 
 
 def _list_specs(
@@ -213,7 +252,14 @@ def _run_columns(comparison: Comparison, folder: Path, dask: str | None) -> None
 
 
 def _explain_labels(columns: Sequence[Column], varied: Sequence[str]) -> dict[str, str]:
-    return _explain_experiments(columns) | _explain_options(varied, columns[0].experiment)
+    return _explain_names(columns) | _explain_experiments(columns) | _explain_options(varied, columns[0].experiment)
+
+
+def _explain_names(columns: Sequence[Column]) -> dict[str, str]:
+    """Return the whole label of each variant whose name may have left a part of it out."""
+    labels = [column.label for column in columns]
+    texts_by_name = dict(zip(variant_names(labels), map(label_text, labels), strict=True))
+    return {name: text for name, text in texts_by_name.items() if text_width(text) > MAX_NAME_WIDTH and text != name}
 
 
 def _explain_options(varied: Sequence[str], experiment: Experiment) -> dict[str, str]:
@@ -247,8 +293,8 @@ def _details(document: CompareDocument) -> str:
     return "\n".join([*align_table(details_table(document)), "", *meanings]).rstrip()
 
 
-def _markdown(screen: Screen, document: CompareDocument, *, details: bool) -> str:
-    text = markdown.screen_markdown(replace(screen, commands=[]))  # The folder may be one of a CI runner.
+def _markdown(document: CompareDocument, *, details: bool) -> str:
+    text = markdown.screen_markdown(replace(compare_screen(document), commands=[]))
     return f"{text}\n{markdown.table(details_table(document))}\n" if details else text
 
 
@@ -262,14 +308,19 @@ def _print_csv(comparison: Comparison, screen: Screen) -> None:
         print_notice(line.plain)
 
 
-def _report_to_github(screen: Screen, document: CompareDocument, experiment: Path) -> None:
+def _report_to_github(screen: Screen, exit_code: int, summary: str, experiment: Path) -> None:
     """Write the job summary, and an annotation if the result is not as expected."""
     annotations = []
-    if document["exit_code"] != ExitCode.PASSED:
-        verdict = "fail" if document["exit_code"] == ExitCode.REGRESSED else "unknown"
+    if exit_code != ExitCode.PASSED:
+        verdict = "fail" if exit_code == ExitCode.REGRESSED else "unknown"
         title = f"{screen.headline.label}: {screen.headline.name}"
         annotations = [github.format_annotation(verdict, file_for_github(experiment), 1, title, screen.answer)]
-    report_to_github(annotations, _markdown(screen, document, details=True))
+    report_to_github(annotations, summary)
+
+
+def _report_review_to_github(document: ReviewDocument, experiment: Path) -> None:
+    screen = review_screen(document)
+    _report_to_github(screen, document["exit_code"], review_markdown(screen), experiment)
 
 
 def _write_html(comparison: Comparison, document: CompareDocument, folder: Path) -> None:

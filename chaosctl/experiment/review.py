@@ -283,7 +283,7 @@ def _load_design(source: _Source, name: str, changes: TomlTable) -> Design:
 
     with_faults = load_tables(deepcopy(data), source.catalogue, diagnostics)
     assert isinstance(with_faults, PatternExperiment), "another subject is an error"
-    if operator_delay_s and not source.catalogue.load_pattern(with_faults.system.pattern).handover_roles():
+    if operator_delay_s and not _has_outage_commands(with_faults, source.catalogue):
         problem = (
             f"has no effect, because {with_faults.system.pattern} has no command with which an operator fails over."
         )
@@ -293,6 +293,11 @@ def _load_design(source: _Source, name: str, changes: TomlTable) -> Design:
         data["code_folder"] = with_faults.code_folder
     del data["faults"]
     return Design(name, data, _load_without_faults(data, source), operator_delay_s)
+
+
+def _has_outage_commands(experiment: PatternExperiment, catalogue: Catalogue) -> bool:
+    pattern = catalogue.load_pattern(experiment.system.pattern)
+    return bool(pattern.outage_commands(experiment.system.placement(pattern).nodes_by_role))
 
 
 def _load_without_faults(data: TomlTable, source: _Source) -> Experiment:
