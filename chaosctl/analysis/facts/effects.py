@@ -15,6 +15,7 @@ the time is up (the *final wait*). The check `effects` and the metric `lost-writ
 
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
+from itertools import chain
 from typing import Literal, NamedTuple
 
 import msgspec
@@ -200,8 +201,6 @@ def _exclusive_effects(operation: str, contracts: Mapping[str, Contract]) -> lis
 
     If both `buy` and `renew` cause a payment, an ID that only the payments list could belong to either of them.
     """
-    shared_effects = set()
-    for name, contract in contracts.items():
-        if name != operation:
-            shared_effects.update(contract.effects)
+    others = [contract for name, contract in contracts.items() if name != operation]
+    shared_effects = set(chain.from_iterable(contract.effects for contract in others))
     return [effect for effect in contracts[operation].effects if effect not in shared_effects]

@@ -107,20 +107,15 @@ def nodes_with_disk_loss(recording: Recording) -> set[str]:
 
 def own_exits(recording: Recording) -> list[Exited]:
     """Return the exits that no crash or graceful shutdown caused: a node gave up after a disk error, or has a bug."""
-    crashes = defaultdict(list)
-    for fault in Phases.of(recording).faults:
-        if not fault.row.is_crash_start:
-            continue
-        for node in fault.row.targets:
-            crashes[node].append(fault)
+    crashes = [fault for fault in Phases.of(recording).faults if fault.row.is_crash_start]
     stopped = {(event.node, event.incarnation) for event in events_of(recording, Killed, StopRequested)}
 
     exits = []
     for event in events_of(recording, Exited):
         if (event.node, event.incarnation) in stopped:
             continue
-        is_during_crash = any(crash.start_ns <= event.time <= crash.end_ns for crash in crashes[event.node])
-        if not is_during_crash:
+        own_crashes = (crash for crash in crashes if event.node in crash.row.targets)
+        if not any(crash.start_ns <= event.time <= crash.end_ns for crash in own_crashes):
             exits.append(event)
     return exits
 

@@ -18,6 +18,7 @@ from dataclasses import dataclass, field
 
 from chaosctl.recording.calls import Call, calls_of
 from chaosctl.recording.recording import Recording, cached_per_recording
+from chaosctl.support.grouping import first_of_each
 
 
 @dataclass(eq=False)
@@ -41,11 +42,8 @@ class RecordHistory:
     @property
     def creates_by_id(self) -> dict[str, Call]:
         """The first response with each ID that its create returned. There is one, unless it was applied twice."""
-        by_id: dict[str, Call] = {}
-        for create in sorted(self.creates, key=lambda call: call.last.index):
-            if create.outcome == "ok":
-                by_id.setdefault(str(id_in(create)), create)  # In a path, 16 and "16" are the same address.
-        return by_id
+        created = sorted((call for call in self.creates if call.outcome == "ok"), key=lambda call: call.last.index)
+        return first_of_each(created, lambda call: str(id_in(call)))  # In a path, 16 and "16" are the same address.
 
     def may_be_deleted_by(self, call: Call) -> bool:
         """Return whether a delete that may have taken effect was sent before this call ended."""

@@ -33,6 +33,7 @@ from chaosctl.recording.recording import Recording
 from chaosctl.recording.records import MessageRow
 from chaosctl.support.answer_labels import AnswerKind, asked_label
 from chaosctl.support.extensions import FIRST_TRIAL_FLOW
+from chaosctl.support.grouping import first_of_each
 from chaosctl.support.registry import load
 
 CLIENT = "client"
@@ -189,10 +190,8 @@ def _messages_of_request(recording: Recording, request_ids: set[str]) -> list[Jo
     The ID may appear only late in an exchange. So we read the log twice: first for the exchanges, then for their
     messages.
     """
-    first_with_id: dict[_Exchange, MessageRow] = {}
-    for row in recording.messages():
-        if request_ids.intersection(row.ids):
-            first_with_id.setdefault(_exchange_of(row), row)
+    rows_with_id = (row for row in recording.messages() if request_ids.intersection(row.ids))
+    first_with_id = first_of_each(rows_with_id, _exchange_of)
 
     # An exchange may begin long before the request, as when a worker waits on an empty queue. So leave out all
     # messages from before the ID first appeared.
@@ -286,7 +285,12 @@ class Annotator:
         return self.service_of(sent.process), self.service_of(sent.dest)
 
     def label_of(self, sent: MessageRow) -> str:
-        return _label_of(sent)
+        """Return the label of a message. An answer to a client says only how the request has ended."""
+        if sent.connection or not sent.is_answer:
+            return sent.type
+        if http_status := body_of(sent).get(HTTP_STATUS):
+            return str(http_status)
+        return "error" if sent.type == "error" else "ok"
 
     def is_retry(self, sent: MessageRow) -> bool:  # noqa: ARG002 - for subclasses.
         """Return whether the client begins another attempt with this message."""
@@ -393,12 +397,3 @@ def _is_routine(message: JoinedMessage) -> bool:
         return False
     label = message.sent.type
     return label.startswith("BEGIN") or AnswerKind.of(label) in (AnswerKind.OK, AnswerKind.EMPTY)
-
-
-def _label_of(sent: MessageRow) -> str:
-    """Return the label of a message. An answer to a client says only how the request has ended."""
-    if sent.connection or not sent.is_answer:
-        return sent.type
-    if http_status := body_of(sent).get(HTTP_STATUS):
-        return str(http_status)
-    return "error" if sent.type == "error" else "ok"

@@ -211,12 +211,10 @@ def _order_lags(observed: Observed) -> list[Interval]:
 
 def _repair_lags(observed: Observed) -> list[Interval]:
     """Return for each piece of damaged data the time until it was repaired."""
-    repairs_ns: defaultdict[str, list[int]] = defaultdict(list)
-    for repair in events_of(observed.recording, Repaired):
-        repairs_ns[repair.subject].append(repair.time)
+    repairs = grouped(events_of(observed.recording, Repaired), lambda repair: repair.subject)
     lags = []
     for damage in events_of(observed.recording, Damaged):
         # A repair may need several attempts, and an earlier one was for something else, such as a lost message.
-        attempts_ns = [time_ns for time_ns in repairs_ns[damage.subject] if time_ns >= damage.time]
+        attempts_ns = [repair.time for repair in repairs[damage.subject] if repair.time >= damage.time]
         lags.append(observed.interval(damage.time, max(attempts_ns, default=None)))
     return lags

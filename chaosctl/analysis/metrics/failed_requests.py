@@ -170,7 +170,4 @@ def _reason(key: _Key, samples: list[Sample], share: float, info: RunInfo) -> Fa
 def _text_of(call: Call) -> str:
     """Return the message of an error, or its name if it has none."""
     name_and_text = call.last.error or []
-    for part in reversed(name_and_text):
-        if part:
-            return shorten(str(part), MAX_TEXT_CHARS)
-    return ""
+    return next((shorten(str(part), MAX_TEXT_CHARS) for part in reversed(name_and_text) if part), "")

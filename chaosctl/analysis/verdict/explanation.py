@@ -140,7 +140,4 @@ def _disturbance(recording: Recording, results: Sequence[VerdictReason | CheckRe
     if disturbance := describe_disturbance(recording):
         return disturbance.text
     # A delay that is too brief to disturb the run may still have left one result unknown.
-    for result in results:
-        if result.disturbance:
-            return result.disturbance
-    return ""
+    return next((result.disturbance for result in results if result.disturbance), "")

@@ -50,6 +50,7 @@ from chaosctl.reports.wording.numbers import value_text
 from chaosctl.reports.wording.symbols import UNICODE
 from chaosctl.search.compare.differences import is_shown_on_request
 from chaosctl.support.errors import ExitCode
+from chaosctl.support.grouping import first_of_each
 from chaosctl.support.text import printable, text_width, truncate
 from chaosctl.support.units import to_ns
 
@@ -238,10 +239,8 @@ def main_rows(document: CompareDocument, told: Sequence[Contrast] = ()) -> list[
         usual = (*TABLE_METRICS, *document["highlight"], "messages-per-operation")
         rows += filter(_differs, (totals[name] for name in usual if name in totals))
 
-    distinct: dict[tuple[str, ...], ComparedMetric] = {}
-    for row in rows:  # A phase gets no row if it only repeats another one.
-        distinct.setdefault((row["metric"], *row["slice"], *_cells(row, document)), row)
-    return list(distinct.values())
+    # A phase gets no row if it only repeats another one.
+    return list(first_of_each(rows, lambda row: (row["metric"], *row["slice"], *_cells(row, document))).values())
 
 
 def _parts_of_named_metrics(document: CompareDocument) -> list[ComparedMetric]:

@@ -21,12 +21,12 @@ class RowChooser:
         self._steps = steps
         self._causes = causes
         self._limit = limit
-        self._turning_points = [position for position, step in enumerate(steps) if step.rank.is_turning_point] or [0]
         self._kept: set[int] = set()
 
     def choose(self, decisive: Sequence[int], groups: Sequence[set[int]]) -> set[int]:
         """Return the positions to show, which include `decisive`. A group is shown whole or not at all."""
-        ranked = sorted(range(len(self._steps)), key=self._priority)
+        keys = remoteness_of(self._steps)
+        ranked = sorted(range(len(keys)), key=lambda position: (keys[position], -position))  # Later steps win a tie.
         grouped = set().union(*groups)
 
         self._kept = set(decisive)
@@ -36,13 +36,6 @@ class RowChooser:
         self._fill_remaining_rows([position for position in ranked if position not in grouped])
         self._close_folds_of_one_arrow()
         return self._kept
-
-    def _priority(self, position: int) -> tuple[StepRank, int, int]:
-        """Return a sort key. Within a rank, we prefer steps close to a turning point, and then later steps."""
-        after = bisect_left(self._turning_points, position)
-        neighbours = self._turning_points[max(0, after - 1) : after + 1]
-        distance = min(abs(position - point) for point in neighbours)
-        return self._steps[position].rank, distance, -position
 
     def _keep_essential_steps(self, ranked: list[int]) -> None:
         for position in ranked[: CANDIDATES_PER_ROW * self._limit]:
@@ -74,6 +67,17 @@ class RowChooser:
                     found.add(cause)
                     pending.append(cause)
         return found
+
+
+def remoteness_of(steps: Sequence[Step]) -> list[tuple[StepRank, int]]:
+    """Return a sort key for each step. Within a rank, we prefer steps close to a turning point."""
+    turning_points = [position for position, step in enumerate(steps) if step.rank.is_turning_point] or [0]
+    keys = []
+    for position, step in enumerate(steps):
+        after = bisect_left(turning_points, position)
+        neighbours = turning_points[max(0, after - 1) : after + 1]
+        keys.append((step.rank, min(abs(position - point) for point in neighbours)))
+    return keys
 
 
 def rows_needed(steps: Sequence[Step], positions: set[int]) -> int:

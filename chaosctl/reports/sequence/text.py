@@ -11,7 +11,6 @@ stands in its arrow if it fits there, and otherwise beside it. Columns count fro
 """
 
 import re
-from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from itertools import pairwise, zip_longest
 from textwrap import wrap
@@ -22,6 +21,7 @@ from chaosctl.reports.sequence.sentences import has_shaft, in_rows, sentence_of
 from chaosctl.reports.sequence.steps import Arrow, Note
 from chaosctl.reports.wording.formatting import glue_units, time_text
 from chaosctl.reports.wording.symbols import Symbols
+from chaosctl.support.grouping import grouped
 from chaosctl.support.text import printable, wrap_words
 
 MAX_SPACING = 26
@@ -93,9 +93,8 @@ def trace_lines(trace: Diagram, symbols: Symbols, width: int) -> Iterator[str]:
 
 def _legend(trace: Diagram) -> str:
     """Return the roles of the nodes, and the signs that occur: "(n1: coordinator; n2, n3: participant; ┊ paused)"."""
-    nodes_by_roles = defaultdict(list)
-    for name, roles in trace.lifelines:
-        nodes_by_roles[roles].append(name)
+    roles_by_node = dict(trace.lifelines)
+    nodes_by_roles = grouped(roles_by_node, lambda name: roles_by_node[name])
     casts = [f"{', '.join(nodes)}: {', '.join(roles)}" for roles, nodes in nodes_by_roles.items() if roles]
     statuses = {status for row in trace.rows() for status in row.statuses}
     signs = [f"{SIGN_BY_STATUS[status]} {status}" for status in ("leader", "paused") if status in statuses]

@@ -14,7 +14,6 @@ need, so a trace leaves out only these:
 - If more than MAX_ROWS remain, those farthest from the evidence, its causes and the faults. A fold counts them.
 """
 
-from bisect import bisect_left
 from collections import Counter, defaultdict
 from collections.abc import Hashable, Iterator, Sequence
 from dataclasses import replace
@@ -39,6 +38,7 @@ from chaosctl.reports.sequence.excerpt.logs import ExcerptLogs
 from chaosctl.reports.sequence.excerpt.scope import ExcerptScope, scope_of_failure, with_earlier_faults
 from chaosctl.reports.sequence.excerpt.trail import Trail
 from chaosctl.reports.sequence.notes import Notes, event_kind
+from chaosctl.reports.sequence.row_choice import remoteness_of
 from chaosctl.reports.sequence.sentences import instant_of
 from chaosctl.reports.sequence.steps import Arrow, Note, Step, StepRank, join
 from chaosctl.reports.sequence.threads import MIN_LATE_NS, Action, Delivered, Emitted, Entry, TracedMessage, threads_of
@@ -328,15 +328,10 @@ class TraceSteps:
 def fitted(steps: Sequence[Step]) -> list[Step]:
     """Join equal steps of several nodes, and fold all but the MAX_ROWS that are nearest to a turning point."""
     rows = join(steps)
-    turning_points = [position for position, row in enumerate(rows) if row.rank.is_turning_point] or [0]
-
-    def remoteness(position: int) -> tuple[StepRank, int]:
-        after = bisect_left(turning_points, position)
-        neighbours = turning_points[max(0, after - 1) : after + 1]
-        return rows[position].rank, min(abs(position - point) for point in neighbours)
+    remoteness = remoteness_of(rows)
 
     keys = [row if isinstance(row, Arrow) else instant_of(row) for row in rows]  # The events of an instant count once.
-    nearest_first = dict.fromkeys(keys[position] for position in sorted(range(len(rows)), key=remoteness))
+    nearest_first = dict.fromkeys(keys[position] for position in sorted(range(len(rows)), key=remoteness.__getitem__))
     kept = set(list(nearest_first)[:MAX_ROWS])
     result: list[Step] = []
     for is_kept, positions in groupby(range(len(rows)), key=lambda position: keys[position] in kept):

@@ -114,10 +114,8 @@ class LeaderAgreement(Check):
 
 def _members(recording: Recording) -> set[str]:
     """Return the nodes that have answered a poll, and all whose role names leaders, even if they never named one."""
-    members: set[str] = set()
-    for event in events_of(recording, LeaderSeen):
-        members.update(recording.info.hosts_of(event.role))
-    return members.union(_last_poll_answers(recording))
+    roles = {event.role for event in events_of(recording, LeaderSeen)}
+    return set(_last_poll_answers(recording)).union(*map(recording.info.hosts_of, roles))
 
 
 class _Agreement(NamedTuple):

@@ -12,7 +12,6 @@ For example, if `write 1` and `write 2` overlap and a read then returns 2, the t
 linearization is `write 1`, `write 2`, `read 2`.
 """
 
-from collections import defaultdict
 from collections.abc import Hashable, Iterator
 from typing import NamedTuple
 
@@ -24,6 +23,7 @@ from chaosctl.analysis.checks.linearizability.plan import (
     StateNumber,
 )
 from chaosctl.analysis.checks.linearizability.search import Trail
+from chaosctl.support.grouping import grouped
 from chaosctl.support.units import END_OF_TIME
 
 Linearization = list[tuple[int, Hashable]]
@@ -87,9 +87,7 @@ class _Replay:
 
     def _order_with_hidden_updates(self) -> Iterator[_Applied]:
         """Yield `order`, with each overwritten update right before the one that hid it."""
-        hidden_by: defaultdict[int, list[Pending]] = defaultdict(list)
-        for update, hider_position in self.hider_positions.items():
-            hidden_by[hider_position].append(update)
+        hidden_by = grouped(self.hider_positions, lambda update: self.hider_positions[update])
         for position, applied in enumerate(self.order):
             for update in hidden_by[position]:
                 yield _Applied(update.operation_index, update.implied_state)

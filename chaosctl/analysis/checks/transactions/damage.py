@@ -20,6 +20,7 @@ from chaosctl.recording.calls import calls_of
 from chaosctl.recording.event_types.transactions import AcceptedTransfer, Committed, Effects, StepRefused
 from chaosctl.recording.events import events_of
 from chaosctl.recording.recording import Recording, cached_per_recording
+from chaosctl.support.grouping import grouped
 
 MAX_SHOWN_ACCOUNTS = 4
 
@@ -67,10 +68,8 @@ def repeated_commits(recording: Recording) -> dict[str, list[Committed]]:
 
 def repeated_transfers(recording: Recording) -> list[Damage]:
     """Return how many transfers were applied more than once, and how many were compensated more than once."""
-    by_verb: dict[str, list[list[Committed]]] = {}
-    for commits in repeated_commits(recording).values():
-        verb = "compensated" if commits[0].gid.endswith("/back") else "applied"
-        by_verb.setdefault(verb, []).append(commits)
+    repeated = repeated_commits(recording).values()
+    by_verb = grouped(repeated, lambda commits: "compensated" if commits[0].gid.endswith("/back") else "applied")
 
     damage = []
     for verb, branches in by_verb.items():

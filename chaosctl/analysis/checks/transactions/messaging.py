@@ -228,7 +228,5 @@ def _loss_evidence(message: AcknowledgedMessage) -> Evidence:
 
 def _broker_text(recording: Recording) -> str:
     """Name the broker and its durability setting."""
-    for start in events_of(recording, ServerStarted):
-        if start.server == MESSAGE_BROKER:
-            return f"{start.kind} ({start.promise})"
-    return "the broker"
+    brokers = [start for start in events_of(recording, ServerStarted) if start.server == MESSAGE_BROKER]
+    return f"{brokers[0].kind} ({brokers[0].promise})" if brokers else "the broker"
