@@ -294,7 +294,7 @@ def _details(document: CompareDocument) -> str:
 
 
 def _markdown(document: CompareDocument, *, details: bool) -> str:
-    text = markdown.screen_markdown(replace(compare_screen(document), commands=[]))
+    text = markdown.compare_markdown(document)
     return f"{text}\n{markdown.table(details_table(document))}\n" if details else text
 
 

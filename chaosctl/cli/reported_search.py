@@ -14,7 +14,7 @@ from chaosctl.recording.files.origin import read_origin
 from chaosctl.recording.files.search_documents import CompareDocument, SweepDocument, VerifyDocument
 from chaosctl.recording.files.verdict_document import Verdict
 from chaosctl.reports.ci.junit import suite_of_search
-from chaosctl.reports.ci.markdown import screen_markdown
+from chaosctl.reports.ci.markdown import compare_markdown, screen_markdown
 from chaosctl.reports.ci.tidy_csv import MeasuredRun, Measurement, runs_of_review
 from chaosctl.reports.html.compare_page import compare_page
 from chaosctl.reports.html.search_page import review_page, search_page
@@ -54,7 +54,7 @@ class ReportedSearch:
     def screen(self) -> Screen:
         if self.review:
             return review_screen(self.review)
-        return self.search.screen() if self.search else compare_screen(cast("CompareDocument", self.document))
+        return self.search.screen() if self.search else compare_screen(self._comparison)
 
     @property
     def is_unexpected(self) -> bool:
@@ -69,7 +69,7 @@ class ReportedSearch:
         elif self.search:
             print_search_report(self.search, as_markdown=as_markdown, show_all=show_all)
         elif as_markdown:
-            print_data(screen_markdown(self.screen))
+            print_data(screen_markdown(self.screen) if self.review else compare_markdown(self._comparison))
         else:
             screen = review_screen(self.review, show_all=show_all) if self.review else self.screen
             print_screen(screen, standard_console(), is_whole=True)
@@ -82,11 +82,15 @@ class ReportedSearch:
         elif self.review:
             write_text(page, review_page(self.review, self.file.parent))
         elif page.is_symlink() or not page.is_file():
-            write_text(page, compare_page(cast("CompareDocument", self.document), {}))
+            write_text(page, compare_page(self._comparison, {}))
         return page
 
     def junit_suite(self) -> Element:
         return suite_of_search(self.screen, self._sweep)
+
+    @property
+    def _comparison(self) -> CompareDocument:
+        return cast("CompareDocument", self.document)
 
     @property
     def _sweep(self) -> SweepDocument | None:

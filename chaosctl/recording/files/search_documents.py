@@ -390,6 +390,8 @@ class CompareDocument(TypedDict):
     """The metrics that the experiments name in `highlight`."""
     named_metrics: list[str]
     """The values of `--metric`."""
+    bounded_metrics: NotRequired[list[int]]
+    """The positions in `metrics` of the values that a threshold limits."""
     differences: list[Difference]
     """Those that chance does not explain. Among equal variants, at most 5 % of all comparisons have any."""
     unproven_differences: list[Difference]

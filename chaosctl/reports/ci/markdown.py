@@ -17,10 +17,12 @@ from dataclasses import replace
 from rich.console import Console
 
 from chaosctl.recording.files.origin import distinct_name
+from chaosctl.recording.files.search_documents import CompareDocument
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.reports.screen.blocks import PER_YEAR, Matrix, MatrixRow, Screen
 from chaosctl.reports.screen.layout import screen_text
 from chaosctl.reports.screen.of_run import screen_of
+from chaosctl.reports.searches.compare_screen import compare_screen, variant_table
 from chaosctl.reports.terminal.full import print_details
 from chaosctl.reports.wording.formatting import join_nonempty
 from chaosctl.reports.wording.symbols import UNICODE
@@ -41,12 +43,19 @@ def render(run: StoredRun) -> str:
     return f"{screen_markdown(replace(screen, headline=headline))}\n{folded_details}"
 
 
-def screen_markdown(screen: Screen) -> str:
+def compare_markdown(document: CompareDocument) -> str:
+    """Return a comparison with a row for each variant. It names no folder, because that may be one of a CI runner."""
+    screen = compare_screen(document)
+    gate = [line for line in screen.gate if line.result is None]
+    return screen_markdown(replace(screen, gate=gate, table=None, commands=[]), table(variant_table(document), 2))
+
+
+def screen_markdown(screen: Screen, first_block: str = "") -> str:
     """Return a screen: its headline as a heading, its answer as a paragraph, and the other blocks as in a terminal."""
     result, label, name, subject = screen.headline
     heading = f"## {UNICODE.verdicts.get(result or '', '!')} {escape(label)}: {escape(name)}"
-    _first_block, _, other_blocks = screen_text(screen, is_whole=True).partition("\n\n")
-    blocks = [heading, escape(", ".join(subject)), f"**{escape(screen.answer)}**" if screen.answer else ""]
+    _headline, _, other_blocks = screen_text(screen, is_whole=True).partition("\n\n")
+    blocks = [heading, escape(", ".join(subject)), f"**{escape(screen.answer)}**" if screen.answer else "", first_block]
     if screen.matrix:
         notes = [f"- {escape(label)}: {escape(text)}" for label, text in [*screen.main_notes, *screen.commands]]
         blocks += [_matrix_table(screen.matrix), "\n".join(notes)]

@@ -60,6 +60,9 @@ class ValueTable(NamedTuple):
     meanings: Mapping[str, str] = {}
     """A few words on what a name stands for. They take the place of the empty cells before the last one of its row."""
 
+    def with_columns(self, kept: slice) -> "ValueTable":
+        return self._replace(headings=self.headings[kept], rows=[[name, *cells[kept]] for name, *cells in self.rows])
+
 
 class MatrixLine(NamedTuple):
     """One harm of one design. It has a cell for each fault, which may be empty."""

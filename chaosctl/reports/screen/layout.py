@@ -66,7 +66,7 @@ def screen_lines(screen: Screen, symbols: Symbols, *, is_whole: bool = False) ->
         list(_gate_lines(screen.gate, name_width, symbols, sys.maxsize if is_whole else 1)),
         list(_strip_lines(screen.strip, name_width, symbols)) if screen.strip else [],
         list(_trend_lines(screen.trends, name_width, symbols)) if screen.trends else [],
-        list(_table_lines(screen.table, name_width, symbols)) if screen.table else [],
+        list(_table_blocks(screen.table, name_width, symbols)) if screen.table else [],
         list(_matrix_lines(screen.matrix, symbols)) if screen.matrix else [],
     ]
     last_lines = list(_last_lines(screen, symbols, is_whole=is_whole))
@@ -198,6 +198,16 @@ def style_of_share(share: float) -> str:
 def table_fits(table: ValueTable) -> bool:
     """Return whether no line of a table is wider than COLUMNS."""
     return all(line.cell_len <= COLUMNS for line in _table_lines(table, 0, UNICODE))
+
+
+def _table_blocks(table: ValueTable, name_width: int, symbols: Symbols) -> Iterator[Text]:
+    """Yield the lines of a table. The columns that do not fit continue below, under their own headings."""
+    count = len(table.headings)
+    while count > 1 and not table.meanings and not table_fits(table.with_columns(slice(count))):
+        count -= 1
+    yield from _table_lines(table.with_columns(slice(count)), name_width, symbols)
+    if count < len(table.headings):
+        yield from _table_blocks(table.with_columns(slice(count, None)), name_width, symbols)
 
 
 def _table_lines(table: ValueTable, name_width: int, symbols: Symbols) -> Iterator[Text]:

@@ -20,7 +20,7 @@ from chaosctl.analysis.checks import DURABILITY
 from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.facts.phases import ALL, FAULTS
 from chaosctl.analysis.metrics import ANOMALY_METRICS, measures_damage
-from chaosctl.recording.files.search_documents import ColumnSummary, ComparedMetric, CompareDocument, Series, label_text
+from chaosctl.recording.files.search_documents import ColumnSummary, ComparedMetric, CompareDocument, Series
 from chaosctl.recording.files.verdict_document import Verdict
 from chaosctl.reports.screen import layout
 from chaosctl.reports.screen.blocks import (
@@ -49,9 +49,10 @@ from chaosctl.reports.wording.formatting import SLICE_LABELS, join_nonempty
 from chaosctl.reports.wording.numbers import value_text
 from chaosctl.reports.wording.symbols import UNICODE
 from chaosctl.search.compare.differences import is_shown_on_request
+from chaosctl.search.compare.names import variant_names
 from chaosctl.support.errors import ExitCode
 from chaosctl.support.grouping import first_of_each
-from chaosctl.support.text import printable, text_width, truncate
+from chaosctl.support.text import printable
 from chaosctl.support.units import to_ns
 
 HEADLINES = {
@@ -68,10 +69,6 @@ ALLOWED_ANOMALIES = {"fractured-reads": "fractured-reads, which see a commit bef
 
 DETAILS_FILE = "table.txt"
 
-MAX_NAME_WIDTH = 32
-"""If a variant has a longer name, all variants get numbers."""
-
-MAX_GATE_NAME_WIDTH = 50
 MAX_CHECKS_WIDTH = 26
 
 TABLE_METRICS = ("lost-writes", "stale-reads", *CLIENT_METRICS, *ANOMALY_METRICS, *DESIGN_METRICS)
@@ -81,28 +78,22 @@ MIN_TABLE_ROWS, MAX_TABLE_ROWS = 4, 6
 
 def compare_screen(document: CompareDocument, *, has_size_limit: bool = True) -> Screen:
     """Return the screen of a comparison. With `has_size_limit`, it has a strip only if a terminal has room for it."""
-    names = variant_names(document)
-    numbers = [f"#{number}" for number in range(1, len(names) + 1)]
-    is_long = max(map(text_width, names)) > MAX_NAME_WIDTH
-    answer = answer_of(document, [f"variant {number}" for number in numbers] if is_long else names)
+    names = names_of(document)
+    answer = answer_of(document, names)
     rows = main_rows(document, answer.contrasts)
-
-    smallest = _table(document, names, rows, count=0)
-    is_numbered = is_long or (smallest is not None and not layout.table_fits(smallest))
-    headings = numbers if is_numbered else names
     screen = Screen(
         headline=_headline(document, names),
         answer=answer.text,
-        gate=_numbered_gate(document, names) if is_numbered else _gate(document, names),
-        table=_table(document, headings, rows, MAX_TABLE_ROWS),
-        notes=[NoteLine(label, printable(text)) for label, text in _notes(document, headings, answer.contrasts)],
+        gate=_gate(document, names),
+        table=_table(document, names, rows, MAX_TABLE_ROWS),
+        notes=[NoteLine(label, printable(text)) for label, text in _notes(document, names, answer.contrasts)],
         commands=[NextCommand("More", printable(f"{document['folder']}/{DETAILS_FILE}"))]
         if "folder" in document
         else [],
     )
-    strip = _strip(document, headings)
+    strip = _strip(document, names)
     for count in range(MAX_TABLE_ROWS, MIN_TABLE_ROWS - 1, -1):
-        with_strip = replace(screen, strip=strip, table=_table(document, headings, rows, count))
+        with_strip = replace(screen, strip=strip, table=_table(document, names, rows, count))
         if strip and (not has_size_limit or layout.has_room_for(with_strip)):
             return with_strip
     return replace(screen, gate=[*screen.gate, injected_line(_kinds_of_fault(document))])
@@ -113,10 +104,21 @@ def _kinds_of_fault(document: CompareDocument) -> list[str]:
     return list(dict.fromkeys(series["name"] for series in all_series if series["kind"] == "fault"))
 
 
-def variant_names(document: CompareDocument) -> list[str]:
-    """Return names such as "tcc hotspot=1". The name of a pattern needs no key, and only TOML needs quotes."""
-    names = [label_text(column["label"]).replace('"', "") for column in document["columns"]]
-    return [printable(" ".join(word.removeprefix("pattern=") for word in name.split(" "))) for name in names]
+def names_of(document: CompareDocument) -> list[str]:
+    return variant_names([column["label"] for column in document["columns"]])
+
+
+def variant_table(document: CompareDocument) -> list[list[str]]:
+    """Return headings, and then each variant with its result and its metrics, for a page of any width."""
+    names = names_of(document)
+    rows = main_rows(document, answer_of(document, names).contrasts)
+    shown = _in_order(rows[: max(MAX_TABLE_ROWS, len(_required_rows(document)))])
+    table = [["variant", "result", *map(row_label, shown)]]
+    for number, (name, column) in enumerate(zip(names, document["columns"], strict=True)):
+        line = _gate_line(name, column)
+        cells = [cell_text(row, number, document["seeds"]) for row in shown]
+        table.append([name, f"{UNICODE.verdicts[line.result or '']} {line.value}", *cells])
+    return table
 
 
 def _headline(document: CompareDocument, names: Sequence[str]) -> Headline:
@@ -142,12 +144,6 @@ def _gate(document: CompareDocument, names: Sequence[str]) -> list[GateLine]:
     if passed_count <= 1:
         return lines
     return [*others, GateLine(Verdict.PASS, f"{passed_count} others" if others else "all variants", PASSED)]
-
-
-def _numbered_gate(document: CompareDocument, names: Sequence[str]) -> list[GateLine]:
-    """Return a line for each variant, which also says what its number stands for."""
-    numbered = [truncate(f"#{number} {name}", MAX_GATE_NAME_WIDTH, "...") for number, name in enumerate(names, 1)]
-    return list(map(_gate_line, numbered, document["columns"]))
 
 
 def _gate_line(name: str, column: ColumnSummary) -> GateLine:
@@ -225,10 +221,10 @@ def _strip_row(series: Series, window_count: int) -> StripRow:
 
 
 def main_rows(document: CompareDocument, told: Sequence[Contrast] = ()) -> list[ComparedMetric]:
-    """Return the rows for a table, the most important first: the named metrics, those `told`, and what else differs."""
+    """Return the rows for a table, the most important first: the required ones, those `told`, and what else differs."""
     named = document["named_metrics"]
-    totals = {row["metric"]: row for row in document["metrics"] if row["phase"] == ALL and not row["slice"]}
-    rows = [totals[name] for name in named if name in totals]
+    totals = _totals(document)
+    rows = _required_rows(document)
     rows += [contrast.row for contrast in told]
     if "availability" in totals:  # It tells what clients got, even if that is the same for all variants.
         rows.append(totals["availability"])
@@ -241,6 +237,23 @@ def main_rows(document: CompareDocument, told: Sequence[Contrast] = ()) -> list[
 
     # A phase gets no row if it only repeats another one.
     return list(first_of_each(rows, lambda row: (row["metric"], *row["slice"], *_cells(row, document))).values())
+
+
+def _totals(document: CompareDocument) -> dict[str, ComparedMetric]:
+    return {row["metric"]: row for row in document["metrics"] if row["phase"] == ALL and not row["slice"]}
+
+
+def _required_rows(document: CompareDocument) -> list[ComparedMetric]:
+    """Return the rows that a table always has: those of `--metric`, and those that a threshold limits."""
+    totals = _totals(document)
+    named = [totals[name] for name in document["named_metrics"] if name in totals]
+    bounded = [row for number, row in enumerate(document["metrics"]) if number in document.get("bounded_metrics", ())]
+    return named + [row for row in bounded if row not in named]
+
+
+def _in_order(rows: Sequence[ComparedMetric]) -> list[ComparedMetric]:
+    order = [*ANOMALY_METRICS, *TABLE_METRICS, *(row["metric"] for row in rows)]
+    return sorted(rows, key=lambda row: (order.index(row["metric"]), row_label(row)))
 
 
 def _parts_of_named_metrics(document: CompareDocument) -> list[ComparedMetric]:
@@ -273,12 +286,11 @@ def _differs(row: ComparedMetric) -> bool:
 def _table(
     document: CompareDocument, names: Sequence[str], rows: list[ComparedMetric], count: int
 ) -> ValueTable | None:
-    """Return up to `count` rows that fit, and at least the named metrics. If need be, a variant becomes a row."""
-    order = [*ANOMALY_METRICS, *TABLE_METRICS, *(row["metric"] for row in rows)]
-    named_count = len(document["named_metrics"])
+    """Return up to `count` rows that fit, and at least the required ones. If need be, a variant becomes a row."""
+    required_count = len(_required_rows(document))
     turned = None
-    for size in range(max(count, named_count), max(named_count, 1) - 1, -1):
-        shown = sorted(rows[:size], key=lambda row: (order.index(row["metric"]), row_label(row)))
+    for size in range(max(count, required_count), max(required_count, 1) - 1, -1):
+        shown = _in_order(rows[:size])
         if not shown:
             return None
         upright = ValueTable(names, [[row_label(row), *_cells(row, document)] for row in shown])
@@ -395,7 +407,7 @@ def details_table(document: CompareDocument) -> list[list[str]]:
 
     A change is the difference from the first variant, and comes with its 95 % confidence interval.
     """
-    names = variant_names(document)
+    names = names_of(document)
     table = [["", "median", "range", "change", "95 % interval", ""]]
     for name, column in zip(names, document["columns"], strict=True):
         for check, count in column["violated"].items():

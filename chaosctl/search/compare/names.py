@@ -20,6 +20,9 @@ from chaosctl.support.text import printable, text_width
 MAX_NAME_WIDTH = 32
 """A longer name would leave a table little room. It then keeps only the values that tell it from the others."""
 
+CLIPPED_NAME_WIDTH = 50
+"""A name that is still longer loses its middle, unless two names would then be the same."""
+
 _Values = dict[KeyPath, str]
 """The values of one label. A path is the position of a part, its key, and then the keys within its value."""
 
@@ -32,6 +35,9 @@ def variant_names(labels: Sequence[Sequence[LabelPart]]) -> list[str]:
     names = _names(variants, differing or paths)
     if differing and max(map(text_width, names)) > MAX_NAME_WIDTH:
         names = _without_shared_folder(_names(variants, _deciding_paths(variants, differing)))
+    clipped = list(map(_without_middle, names))
+    if len(set(clipped)) == len(set(names)):
+        names = clipped
     full_names = [label_text(label) for label in labels]
     is_clear = len(set(names)) == len(set(full_names))
     return list(map(printable, names if is_clear else full_names))
@@ -103,6 +109,13 @@ def _word(key: str, value: str) -> str:
     """Return "nodes=3". The name of a pattern needs no key, and only TOML needs quotes."""
     value = value.replace('"', "")
     return value if key in ("", "pattern") else f"{key}={value}"
+
+
+def _without_middle(name: str) -> str:
+    if len(name) <= CLIPPED_NAME_WIDTH:
+        return name
+    kept = (CLIPPED_NAME_WIDTH - len("...")) // 2
+    return f"{name[:kept]}...{name[-kept:]}"
 
 
 def _without_shared_folder(names: list[str]) -> list[str]:

@@ -5,12 +5,16 @@ from random import Random
 
 import pytest
 
+from chaosctl.experiment.load import load
 from chaosctl.recording.files.verdict_document import Verdict
+from chaosctl.reports.ci.markdown import compare_markdown
 from chaosctl.reports.html.compare_page import compare_page
 from chaosctl.reports.screen.layout import COLUMNS, ROWS, screen_text
 from chaosctl.reports.searches.compare_answer import answer_of
-from chaosctl.reports.searches.compare_screen import compare_screen, variant_names
+from chaosctl.reports.searches.compare_screen import compare_screen, names_of
+from chaosctl.runner.catalogue import catalogue
 from chaosctl.search.compare.document import as_document
+from tests.conftest import SHORT_PAXOS
 from tests.search.compare.comparisons import comparison_of, label, make_result
 
 GOOD_AND_BAD = {
@@ -31,7 +35,7 @@ def column_of(seeds=10, **arguments):
 def told(*columns, named=()):
     """Return the metric, the worse and the better column of each difference in the answer."""
     document = as_document(comparison_of(*columns), named)
-    answer = answer_of(document, variant_names(document))
+    answer = answer_of(document, names_of(document))
     return [(each.metric, each.worse, each.better) for each in answer.contrasts]
 
 
@@ -186,3 +190,22 @@ def test_a_chart_has_a_log_scale_only_for_values_that_span_a_factor_of_ten(rates
     left, middle, right = map(float, re.findall(r'<circle cx="([\d.]+)"', page))
     assert middle == pytest.approx((left + right) / 2)
     assert ("rate (log scale)" in page) == is_logarithmic
+
+
+def test_each_value_with_a_threshold_is_shown_even_if_it_is_equal():
+    thresholds = '["latency-p99 < 400ms", "throughput > 1/s for propose", "messages-per-operation < 50"]'
+    same = {"latency_p99__all": 123, "throughput__all__propose": 77, "messages_per_operation__all": 31}
+    comparison = comparison_of(column_of(1, downtime__all=1, **same), column_of(1, downtime__all=2, **same))
+    for column in comparison.columns:
+        column.experiment = load(SHORT_PAXOS, catalogue(), overrides=[f"expect.thresholds={thresholds}"])
+    document = as_document(comparison)
+    for text in (screen_text(compare_screen(document)), compare_markdown(document)):
+        assert all(text.count(value) == 2 for value in ("123 ms", "77/s", " 31")), text
+
+
+def test_markdown_has_a_row_for_each_variant_in_which_a_name_stays_text():
+    comparison = comparison_of(column_of(1, downtime__all=1), column_of(1, downtime__all=2))
+    comparison.columns[1].label = label("a|b\n<i>*c*")
+    rows = [line for line in compare_markdown(as_document(comparison)).splitlines() if line.startswith("|")]
+    assert [len(re.findall(r"(?<!\\)\|", row)) for row in rows] == [4] * 4
+    assert not re.search(r"(?<!\\)[<*]", rows[-1])

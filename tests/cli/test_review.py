@@ -1,0 +1,39 @@
+"""`chaosctl compare` with a design review: its exit codes, its formats and the options that it rejects."""
+
+import json
+from pathlib import Path
+
+import pytest
+
+from chaosctl.support.errors import BadInput, ExitCode
+from tests.cli.commands import chaosctl, write
+from tests.cli.json_schema import schema_errors
+
+REVIEW = """\
+workload = { rate = 10, timeout = "200ms" }
+expect.thresholds = ["downtime < 5s"]
+faults = [{ name = "node", kind = "crash", target = "n1", duration = "1h", per_year = 2 }]
+designs.one.system = { pattern = "single" }
+"""
+REPLICATED = 'designs.three.system = { pattern = "quorum-register", nodes = 3 }\n'
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(("more", "code"), [("", ExitCode.REGRESSED), (REPLICATED, ExitCode.PASSED)])
+def test_a_review_passes_if_some_design_meets_the_budget(more, code):
+    write({"store.toml": REVIEW + more})
+    result = chaosctl("compare store.toml --json")
+    document = json.loads(result.stdout)
+    assert result.exit_code == document["exit_code"] == code
+    assert document["seeds"] == 1
+    assert schema_errors("review", document) == []
+    assert json.loads(Path(document["folder"], "review.json").read_text("utf-8"))["designs"] == document["designs"]
+
+
+@pytest.mark.parametrize("option", ["--processes", "--broken x", "--metric throughput"])
+def test_an_option_without_an_effect_is_rejected(option):
+    write({"store.toml": REVIEW})
+    error = chaosctl(f"compare store.toml {option}").exception
+    assert isinstance(error, BadInput)
+    assert str(error).startswith(option.split()[0])
+    assert not Path("results").exists()
