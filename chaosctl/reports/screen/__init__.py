@@ -18,6 +18,7 @@
 
 `blocks.py` has these blocks as plain data, and `layout.py` draws them. `of_run.py` fills them in for one run, with a
 module for each block. The searches fill in the same blocks (`searches/`), and HTML, Markdown and JUnit show them too.
+A design review has a *matrix* of designs and faults in place of the gate, the strip and the table.
 
 The blocks never change their order, so that the eye learns where to look. A cell holds a value and never a sentence,
 and a doubt is a sign on its number (`wording/numbers.py`). What does not fit here belongs to `chaosctl report`.

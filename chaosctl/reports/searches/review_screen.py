@@ -16,10 +16,12 @@ from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.experiment.suggestions import join_names
 from chaosctl.recording.files.verdict_document import Verdict
 from chaosctl.reports.screen.blocks import DETAIL, Headline, NextCommand, NoteLine, Screen
+from chaosctl.reports.searches.compare_screen import HEADLINES
 from chaosctl.reports.searches.review_table import review_table
 from chaosctl.reports.wording.formatting import join_nonempty
 from chaosctl.reports.wording.numbers import long_time_text
 from chaosctl.search.review.document import ReviewCell, ReviewDocument
+from chaosctl.support.errors import ExitCode
 from chaosctl.support.text import escape_controls, printable
 
 
@@ -40,10 +42,8 @@ def review_screen(
 def _headline(document: ReviewDocument) -> Headline:
     sizes = (count_text(len(document["designs"]), "design"), count_text(len(document["faults"]), "fault"))
     subject = (*sizes, "simulated", count_text(document["seeds"], "seed"))
-    if document["is_interrupted"]:
-        return Headline(None, "INTERRUPTED", printable(document["name"]), subject)
-    verdict = Verdict(document["verdict"])
-    return Headline(verdict, verdict.upper(), printable(document["name"]), subject)
+    result, label = HEADLINES[ExitCode(document["exit_code"])]
+    return Headline(result, "PASS" if result is Verdict.PASS else label, printable(document["name"]), subject)
 
 
 def _answer(document: ReviewDocument) -> str:
@@ -83,7 +83,7 @@ def _notes(document: ReviewDocument, cells: Sequence[ReviewCell]) -> Iterator[tu
 
 
 def _commands(cells: Sequence[ReviewCell], *, show_all: bool) -> list[NextCommand]:
-    """Return the command of the first cell that has not passed. The name of its file shows how to get the others."""
+    """Return the command of the first cell that has not passed, or with `show_all`, those of all cells."""
     runnable = [cell for cell in cells if cell["command"]]
     if not show_all:
         runnable = sorted(runnable, key=lambda cell: cell["verdict"] == "pass")[:1]

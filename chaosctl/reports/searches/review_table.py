@@ -60,11 +60,14 @@ def _row(design: ReviewedDesign, cells: Sequence[ReviewCell], pages: Mapping[str
 
 
 def _downtime(cell: ReviewCell) -> str:
+    """Return the downtime, or "" if no outage was seen and no request has failed."""
     if lasting := _lasting_harm(cell, DOWNTIME):
         return "" if lasting == UNKNOWN and cell["verdict"] == "unknown" else lasting  # Its sign says that.
     harm = _harm(cell, DOWNTIME)
-    seconds = harm["seconds"] if harm else None
-    return _time_text(seconds) if seconds and seconds["low"] else ""
+    if harm is None or harm["seconds"] is None:
+        return ""
+    was_noticed = harm["seconds"]["low"] or cell["bad_minutes"] != Estimate(low=0, high=0)
+    return _time_text(harm["seconds"]) if was_noticed else ""
 
 
 def _lasting_harm(cell: ReviewCell, name: str) -> str:

@@ -27,7 +27,7 @@ def search_files(experiment: Path) -> list[Path]:
 
 
 def comparison_files(folder: Path) -> list[Path]:
-    """Return the documents of the comparisons and design reviews in RESULTS/compare, the oldest first."""
+    """Return the documents of the comparisons and design reviews in RESULTS/EXPERIMENT, the oldest first."""
     files = [file for name in COMPARISON_FILES for file in folder.glob(f"*/{name}")]
     return sorted(file for file in files if not file.parent.is_symlink())  # Skip the link `latest`.
 
@@ -41,13 +41,13 @@ def newest_document(folder: Path) -> Path | None:
         if not (folder / RUN_FILE).exists() and (folder / name).exists():
             return safe_join(folder, name)
     files = [file for name in SEARCH_COMMANDS for file in folder.glob(f"{name}/{name}.json")]
+    files += comparison_files(folder)[-1:]
     for file in sorted(files, key=_written_ns, reverse=True):
-        if is_after_all_runs(FinishedSearch.read(safe_join(folder, file.stem, file.name))):
+        if file.name in COMPARISON_FILES:  # A review shares its folder with the runs of the same name.
+            if all(run.name < file.parent.name for run in runs_of(folder)):
+                return safe_join(file.parent, file.name)
+        elif is_after_all_runs(FinishedSearch.read(safe_join(folder, file.stem, file.name))):
             return file
-    comparisons = comparison_files(folder)
-    if comparisons and not runs_of(folder):
-        newest = comparisons[-1]
-        return safe_join(newest.parent, newest.name)
     return None
 
 

@@ -20,14 +20,21 @@ metric = "latency-p99"
 max = 0.000001
 """
 
+REVIEW = """
+workload = { rate = 10, timeout = "500ms" }
+faults = [{ name = "n1-crash", kind = "crash", target = "n1", duration = "30m", per_year = 4 }]
+designs.one.system.pattern = "single"
+designs.three.system.pattern = "quorum-register"
+"""
+
 
 @pytest.fixture
 def open_page_of(browser, tmp_path):
     """Return a function that runs a command with --html, and opens its page."""
 
-    def invoke(command, *options):
+    def invoke(command, *options, experiment=MISSES_THRESHOLD):
         file = tmp_path / "ask.toml"
-        file.write_text(MISSES_THRESHOLD)
+        file.write_text(experiment)
         arguments = [command, str(file), "--html", "--json", "--results", str(tmp_path / "results"), *options]
         result = CliRunner().invoke(app, arguments)
         assert json.loads(result.stdout), "the page's path is on stderr, and stdout is the document alone"
@@ -74,3 +81,17 @@ def test_sweep_shows_failures_and_metrics(open_page_of):
 def test_exploration_says_what_it_has_tried(open_page_of):
     browser = open_page_of("explore", "--seeds", "2", "--workers", "1")
     assert "single fault" in browser.find_element(By.CSS_SELECTOR, "table.gate").text
+
+
+def test_each_cell_of_a_review_opens_its_run_even_on_a_phone(open_page_of):
+    browser = open_page_of("compare", experiment=REVIEW)
+    phone = {"width": 390, "height": 800, "deviceScaleFactor": 1, "mobile": False}
+    browser.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", phone)
+    right_edges = [cell.rect["x"] + cell.rect["width"] for cell in browser.find_elements(By.CSS_SELECTOR, "tbody td")]
+    browser.execute_cdp_cmd("Emulation.clearDeviceMetricsOverride", {})
+    assert max(right_edges) <= phone["width"]
+
+    links = [link.get_attribute("href") for link in browser.find_elements(By.CSS_SELECTOR, "tbody td a")]
+    for link, pattern in zip(links, ("single", "quorum-register"), strict=True):
+        browser.get(link)
+        assert browser.find_element(By.CLASS_NAME, "subtitle").text.startswith(pattern)

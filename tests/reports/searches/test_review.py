@@ -38,6 +38,7 @@ def harm(name, seconds, *, grows=False, regions=()):
 KINDS_OF_CELL = [
     ("✓ down 0.6–1.4 s", "pass", {"harms": [harm("downtime", {"low": 0.61, "high": 1.32})]}),
     ("✓", "pass", {}),
+    ("✓ down 0–0.1 s", "pass", {"bad_minutes": exactly(0.001)}),
     ("✓ partly down 25 % fail", "pass", {"failing_share": 0.25, "is_partial_outage": True}),
     ("✗ down 4 h", "fail", {"harms": [harm("downtime", {"low": 14399.5, "high": 14400.9}, grows=True)]}),
     ("✗ down west 10 min", "fail", {"harms": [harm("downtime", exactly(600), grows=True, regions=["west"])]}),
@@ -187,7 +188,7 @@ def test_the_answer_names_exactly_the_designs_that_may_meet_the_budget(seed):
 @pytest.mark.parametrize("seed", range(10))
 def test_four_designs_and_four_faults_fit_a_terminal(seed):
     names = ("coordinator-crash", "follower-crash", "link-cut", "east-lost")
-    document, _texts = draw_review(seed, faults=names, kinds=KINDS_OF_CELL[:7])
+    document, _texts = draw_review(seed, faults=names, kinds=KINDS_OF_CELL[:8])
     for symbols in (UNICODE, ASCII):
         lines = screen_lines(review_screen(document), symbols)
         assert len(lines) <= ROWS
@@ -205,6 +206,15 @@ def test_further_faults_continue_below_and_harmless_ones_become_a_note():
     assert [terminal_cells(text, design, faults[:-1]) for design in DESIGNS] == [row[:-1] for row in texts]
     assert text.count(faults[-1]) == 1
     assert any(faults[-1] in note.text for note in screen.main_notes)
+
+
+@pytest.mark.parametrize(("year", "is_review_newer"), [(2001, False), (2999, True)])
+def test_report_shows_the_newer_of_a_review_and_a_run_of_the_same_name(year, is_review_newer):
+    write({"store.toml": 'duration = "200ms"\nsystem.pattern = "single"'})
+    stdout_of("run --simulate store.toml")
+    write({f"results/store/{year}-07-01T120000Z-0/{REVIEW_FILE}": json.dumps(draw_review(0)[0])})
+
+    assert ("designs" in json.loads(stdout_of("report store --json"))) == is_review_newer
 
 
 def test_names_stay_text_in_every_format():
