@@ -20,6 +20,7 @@ from chaosctl.experiment.fault_table import EACH
 from chaosctl.experiment.load import load_tables
 from chaosctl.experiment.model import GENERATED, Experiment, GeneratedTable
 from chaosctl.experiment.pattern_model import PatternExperiment
+from chaosctl.experiment.review_commit_order import agreed_first_service, set_first_service
 from chaosctl.experiment.review_keys import (
     DESIGNS,
     OPERATOR_DELAY,
@@ -101,10 +102,11 @@ def load_review(path: Path | str, catalogue: Catalogue, overrides: Sequence[str]
     _override(data, early, diagnostics)
     changes_by_design = _read_designs(data, diagnostics) or {name: {}}
     faults = _read_faults(data, catalogue, diagnostics)
+    first_service = agreed_first_service(data, changes_by_design, diagnostics)
     diagnostics.raise_if_any()
 
     data.setdefault("name", name)
-    designs = _load_designs(_Source(data, diagnostics, late, catalogue), changes_by_design)
+    designs = _load_designs(_Source(data, diagnostics, late, catalogue, first_service), changes_by_design)
     return Review(designs[0].experiment.name, designs, faults)
 
 
@@ -236,6 +238,8 @@ class _Source:
     diagnostics: Diagnostics
     overrides: Sequence[str]
     catalogue: Catalogue
+    first_service: str
+    """The service that commits an order first, in every design where one does."""
 
 
 def _load_designs(source: _Source, changes_by_design: Mapping[str, TomlTable]) -> list[Design]:
@@ -275,6 +279,7 @@ def _load_design(source: _Source, name: str, changes: TomlTable) -> Design:
     write_out_thresholds(data, diagnostics)  # So that `--set expect.thresholds[0].max=1s` finds a table.
     _override(data, source.overrides, diagnostics)
     _restore_threshold_texts(data)
+    set_first_service(data, source.first_service, source.catalogue)
     _check_design_keys(data, source.catalogue, diagnostics)
     operator_delay_s = _read_operator_delay(data, source.catalogue, diagnostics)
     workload = data.setdefault("workload", {})

@@ -2,6 +2,8 @@
 
 import pytest
 
+from chaosctl.experiment.review import load_review
+from chaosctl.runner.catalogue import catalogue
 from chaosctl.support.errors import BadInput
 from tests.cli.commands import stdout_of, write
 from tests.conftest import plan_of
@@ -94,3 +96,37 @@ def test_screens_say_which_service_a_crashed_node_holds():
     assert "n3 (stock)" in stdout_of("run --simulate shop.toml --set duration=1s")
     comparison = stdout_of("compare shop.toml --set duration=1s --seeds 1 --vary system.pattern=tcc,outbox")
     assert "n3 holds stock, but payment in outbox" in comparison
+
+
+REVIEW = """
+workload.kind = "order"
+system = { nodes = 4, options = { items = 1, customers = 1 } }
+faults = [{ name = "stock-crash", kind = "crash", target = "stock", duration = "10m", per_year = 4 }]
+designs.xa.system.pattern = "two-phase-commit"
+designs.message.system.pattern = "transactional-message"
+designs.table.system.pattern = "outbox"
+"""
+
+
+@pytest.mark.parametrize(
+    ("overrides", "first"),
+    [
+        ([], "stock"),
+        (["system.options.commits_first=order"], "order"),
+        (["designs.table.system.options.commits_first=payment"], "payment"),
+    ],
+)
+def test_all_designs_of_a_review_commit_the_same_service_first(overrides, first):
+    write({"review.toml": REVIEW})
+    review = load_review("review.toml", catalogue(), overrides)
+    assert [design.experiment.system.options.get("commits_first") for design in review.designs] == [None, first, first]
+
+
+def test_designs_that_commit_different_services_first_are_an_error():
+    write({"review.toml": REVIEW})
+    overrides = [
+        f"designs.{name}.system.options.commits_first={first}"
+        for name, first in [("message", "stock"), ("table", "order")]
+    ]
+    with pytest.raises(BadInput, match="the same for all"):
+        load_review("review.toml", catalogue(), overrides)
