@@ -22,6 +22,7 @@ from hypothesis.internal.conjecture import providers
 
 from chaosctl.analysis.verdict.checking import judge_check
 from chaosctl.cli.running import run_one
+from chaosctl.experiment.library import REVIEW_FOLDER
 from chaosctl.experiment.load import load
 from chaosctl.patterns import PATTERNS
 from chaosctl.recording.files.stored_run import StoredRun, read_run
@@ -159,7 +160,7 @@ EXPERIMENTS = {
     f"{path.parent.name}/{path.stem}": path
     for folder in (HERE.parent / "experiments", HERE / "experiments")
     for path in sorted(folder.glob("*/*.toml"))
-    if "[system.service]" not in path.read_text(encoding="utf-8")
+    if path.parent.name != REVIEW_FOLDER and "[system.service]" not in path.read_text(encoding="utf-8")
 }
 """Every experiment with a pattern by its name: those that are built in, then those that only tests need."""
 

@@ -143,7 +143,7 @@ def _recommendations(phrase: str) -> list[str]:
 def _overview() -> list[str]:
     """Return the lines of the overview: a count and some examples per kind."""
     return [
-        _overview_row(Kind.EXPERIMENTS, library.experiment_names(), "Start with a topic:"),
+        _overview_row(Kind.EXPERIMENTS, library.built_in_names(), "Start with a topic:"),
         *map(_topic_row, TOPICS),
         *(_overview_row(kind, line.names, line.text()) for kind, line in OVERVIEW.items()),
         "More:  chaosctl list patterns   chaosctl list faults crash   chaosctl list XA",

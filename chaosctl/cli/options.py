@@ -22,7 +22,7 @@ def parse_seconds(option: str, text: str, default_unit: str = "") -> float:
 def _complete_experiment(incomplete: str) -> list[str]:
     from chaosctl.experiment import library  # noqa: PLC0415 - only needed for shell completion.
 
-    return [name for name in library.experiment_names() if name.startswith(incomplete)]
+    return [name for name in library.built_in_names() if name.startswith(incomplete)]
 
 
 Experiments = Annotated[list[str], typer.Argument(autocompletion=_complete_experiment)]

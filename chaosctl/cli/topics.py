@@ -6,7 +6,7 @@
 import re
 from typing import NamedTuple
 
-from chaosctl.experiment.library import experiment_names
+from chaosctl.experiment.library import built_in_names
 from chaosctl.experiment.suggestions import SYNONYMS
 
 
@@ -73,6 +73,8 @@ SEARCH_TERMS: dict[str, tuple[str, ...]] = {
     "冷备 cold-standby": ("leader-workers/cold-",),
     "自动切换": ("leader-workers/hot-automatic", "leader-workers/cold-automatic", "primary-backup/automatic-"),
     "手动切换": ("leader-workers/hot-manual", "leader-workers/cold-manual"),
+    # Design review, choosing a technology, disaster recovery.
+    "设计评审 技术选型 容灾 rto rpo": ("review/",),
     # Crash, outage, node failure.
     "崩溃 宕机 节点故障": ("leader-workers/no-standby", "leader-workers/leader-crash", "failover/", "transactions/"),
     # Decentralized, leader election.
@@ -154,7 +156,7 @@ def experiments_for_term(phrase: str) -> list[str]:
     wanted: tuple[str, ...] = ()
     for term in _terms_meant_by(phrase, list(prefixes_by_term)):
         wanted += prefixes_by_term.get(term, ())
-    return [name for name in experiment_names() if name.startswith(wanted)]
+    return [name for name in built_in_names() if name.startswith(wanted)]
 
 
 def _terms_meant_by(phrase: str, terms: list[str]) -> list[str]:

@@ -2,7 +2,7 @@
 
 In a checkout they are in `experiments/`, in an installed wheel in `chaosctl/_experiments`. One experiment per folder
 begins with the line `# Start here.`. A name has the form `folder/stem`, where the stem is the file's name without
-".toml".
+".toml". The folder `review` has design reviews, which only `compare` can run.
 """
 
 from pathlib import Path
@@ -11,6 +11,8 @@ from chaosctl.experiment.suggestions import similar_name
 from chaosctl.support.errors import BadInput
 
 START_MARKER = "# Start here."
+
+REVIEW_FOLDER = "review"
 
 MAX_SUGGESTIONS = 3
 
@@ -42,7 +44,7 @@ def resolve_name(name: str, *, prefers_bounds: bool = False) -> str | None:
     A name is `folder/stem`, or only a folder, such as that of a pattern. A folder means its introductory experiment,
     or with `prefers_bounds` its bounds for `verify`, if it has any.
     """
-    names = experiment_names()
+    names = built_in_names()
     exact = name.removesuffix(".toml").removeprefix("experiments/")
     if exact in names:
         return exact
@@ -68,7 +70,17 @@ def packaged_folder(name: str) -> Path:
 
 
 def experiment_names() -> list[str]:
-    """Return the names of all built-in experiments, `folder/stem`, sorted."""
+    """Return the `built_in_names` that `run` accepts, which are all but the design reviews."""
+    return [name for name in built_in_names() if not is_review(name)]
+
+
+def is_review(name: str) -> bool:
+    """Return whether the built-in file of this name is a design review."""
+    return name.startswith(f"{REVIEW_FOLDER}/")
+
+
+def built_in_names() -> list[str]:
+    """Return the names of all built-in experiments and design reviews, `folder/stem`, sorted."""
     root = experiments_folder()
     return sorted(path.relative_to(root).with_suffix("").as_posix() for path in root.glob("*/*.toml"))
 
@@ -89,7 +101,7 @@ def _no_match_hint(path: Path) -> str:
     siblings = [str(file) for file in path.parent.glob("*.toml")] if path.parent.is_dir() else []
     if path.suffix == ".toml" and (sibling := similar_name(str(path), siblings)):
         return f"Did you mean {sibling}?"
-    names = [] if path.is_absolute() else experiment_names()
+    names = [] if path.is_absolute() else built_in_names()
     folders = sorted({Path(name).parent.name for name in names})
     stem = similar_name(path.stem, [Path(name).name for name in names])
     closest = " or ".join([name for name in names if Path(name).name == stem][:MAX_SUGGESTIONS])

@@ -15,6 +15,7 @@ import tomli
 
 from chaosctl.experiment.model import GENERATED
 from chaosctl.experiment.pattern_model import PatternExperiment
+from chaosctl.experiment.review_keys import PER_YEAR
 from chaosctl.runner.subjects import SUBJECTS
 from chaosctl.support.error_messages import cannot_read
 from chaosctl.support.errors import BadInput, resolve_all
@@ -24,20 +25,27 @@ EXPERIMENT_KEYS = PatternExperiment.model_fields.keys() - {"name", "description"
 """One of these makes a file an experiment, even if it lacks `system`. The files of other tools have names too."""
 
 
-def expand_folders(names: Sequence[str], notify: Callable[[str], object]) -> list[str]:
+def expand_folders(names: Sequence[str], notify: Callable[[str], object], *, with_reviews: bool = False) -> list[str]:
     """Return the names, with each folder replaced by the experiment files in it and below it, in alphabetical order.
 
-    `notify` gets a sentence for each thing that is skipped. Raises BadInput if a folder has no experiment.
+    `notify` gets a sentence for each thing that is skipped. That includes design reviews, which only `compare` can
+    run, unless `with_reviews` is set. Raises BadInput if a folder has no experiment.
     """
 
     def skip(path: Path, why: str) -> None:
         notify(escape_controls(f"{path}: skipped, because {why}."))
 
+    def is_wanted(file: Path) -> bool:
+        if with_reviews or not _is_review(file):
+            return True
+        skip(file, "it is a design review, which needs `chaosctl compare`")
+        return False
+
     def expand(name: str) -> list[str]:
         if not name or not Path(name).is_dir():  # An unset shell variable must not mean the current folder.
             return [name]
         try:
-            files = [str(file) for file in _walk(Path(name), skip, visited=set())]
+            files = [str(file) for file in _walk(Path(name), skip, visited=set()) if is_wanted(file)]
         except OSError as error:
             raise cannot_read(Path(error.filename or name), error) from error
         if not files:
@@ -85,6 +93,17 @@ def may_be_experiment(file: Path) -> bool:
     if any(isinstance(data.get(key), str | list) for kind in SUBJECTS.values() for key in kind.keys):
         return True
     return bool(get_close_matches("system", map(str.lower, data), cutoff=0.8))  # "sytem", but not "build-system".
+
+
+def _is_review(file: Path) -> bool:
+    """Return whether every fault of a file has `per_year`. If only some do, the loader must report that."""
+    try:
+        faults = tomli.loads(file.read_text(encoding="utf-8-sig")).get("faults")
+    except (ValueError, RecursionError):
+        return False
+    if not faults or not isinstance(faults, list):
+        return False
+    return all(isinstance(fault, dict) and PER_YEAR in fault for fault in faults)
 
 
 def _walk(folder: Path, skip: Callable[[Path, str], None], visited: set[Path]) -> Iterator[Path]:

@@ -187,7 +187,7 @@ def test_search_knows_chinese_terms(term, wanted, unwanted):
 
 
 def test_every_search_term_names_existing_experiments():
-    names = library.experiment_names()
+    names = library.built_in_names()
     prefixes = {prefix for prefixes in SEARCH_TERMS.values() for prefix in prefixes}
     assert [prefix for prefix in prefixes if not any(name.startswith(prefix) for name in names)] == []
 

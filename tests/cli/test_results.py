@@ -14,7 +14,7 @@ from statistics import mean
 
 import pytest
 
-from chaosctl.experiment.library import experiment_names, find_experiment
+from chaosctl.experiment.library import built_in_names, find_experiment
 from chaosctl.patterns.composite.leader_workers.protocol import LeaderWorkersOptions
 from scripts.draw_report import PICTURES
 from scripts.write_tables import CONSOLE, CRASHES, MORE_TABLES, TABLE, arguments
@@ -56,7 +56,7 @@ def test_tables_have_ten_seeds_unless_little_is_left_to_chance():
 
 
 def test_the_experiments_that_the_text_names_exist():
-    assert set() < set(re.findall(r"`([\w-]+/[\w-]+)`", GUIDE)) <= set(experiment_names())
+    assert set() < set(re.findall(r"`([\w-]+/[\w-]+)`", GUIDE)) <= set(built_in_names())
 
 
 def quantities(text: str) -> set[tuple[float, str]]:

@@ -47,8 +47,6 @@ def test_every_pattern_and_system_has_an_experiment(experiments):
 
 
 def test_every_folder_has_exactly_one_experiment_to_start_with():
-    all_folders = {dirname(name) for name in library.experiment_names()}
-    folders_of_starting_points = [
-        dirname(name) for name in library.experiment_names() if library.is_starting_point(name)
-    ]
+    all_folders = {dirname(name) for name in library.built_in_names()}
+    folders_of_starting_points = [dirname(name) for name in library.built_in_names() if library.is_starting_point(name)]
     assert sorted(folders_of_starting_points) == sorted(all_folders)

@@ -18,7 +18,7 @@ from typing import NotRequired, Self, TypedDict
 
 import msgspec
 
-from chaosctl.experiment.library import built_in_name, experiment_names
+from chaosctl.experiment.library import built_in_name, built_in_names
 from chaosctl.recording.files.folder import ORIGIN_FILE, read_json, safe_join, validate_json, write_json
 from chaosctl.recording.files.run_lookup import runs_of
 from chaosctl.support.checkout import current_checkout
@@ -107,7 +107,7 @@ def experiment_argument(folder: Path) -> str | None:
         match read_json(safe_join(folder, ORIGIN_FILE)):
             case {"path_in_checkout": str(path)}:
                 return os.path.relpath(current_checkout() / path)
-            case {"file": str(name)} if name in experiment_names():
+            case {"file": str(name)} if name in built_in_names():
                 return name
     return None
 
