@@ -1,7 +1,7 @@
 """Update the tables and command outputs in the documentation by running the commands that the pages show.
 
     python scripts/write_tables.py              # everything: a few minutes
-    python scripts/write_tables.py --outputs    # leave out tables and answers, which need many runs each
+    python scripts/write_tables.py --outputs    # leave out tables, answers and reviews, which need many runs each
     python scripts/write_tables.py failover     # only where the command or the page's path contains this word
 
 A table belongs to the command above it. Its rows are listed in the page, each with a label and where its values are:
@@ -13,6 +13,7 @@ A table of crashes is the short version of "what if it crashes here?" in `chaosc
 An output is a `console` block that begins with `$ chaosctl ...`. The command runs beside `examples/` and the files
 that its page asks the reader to save. `chaosctl report` reports the `chaosctl run` above it. A block whose first line
 is "..." keeps only one paragraph of the output: the one that begins with its second line, such as "sequence".
+The time in the name of a result's folder is written as TIME.
 Tests fail if a page is out of date, or if a sentence of the guide no longer follows from its table
 (tests/cli/test_results.py).
 """
@@ -31,6 +32,7 @@ from operator import itemgetter
 from pathlib import Path
 from typing import Any
 
+from chaosctl.experiment.library import REVIEW_FOLDER
 from chaosctl.recording.files.search_documents import label_text
 from chaosctl.reports.wording.numbers import TIMED_OUT, at_least_text, bounds_text, value_text
 
@@ -40,6 +42,7 @@ PAGES = (*sorted(ROOT.glob("README*.md")), *sorted((ROOT / "docs").rglob("*.md")
 COLUMNS = "100"
 SPREAD = "/spread"
 OMISSION = "..."
+TIME_IN_FOLDER = re.compile(r"\d{4}-\d\d-\d\dT\d{6}Z")
 
 TABLE = re.compile(
     r"^    (?P<command>chaosctl compare .+)\n\n"
@@ -78,6 +81,11 @@ class Shown:
     reported_run: str
     """The command whose run a `chaosctl report` shows. Empty for any other command."""
 
+    @property
+    def is_review(self) -> bool:
+        """Whether it is the table of a built-in design review, which takes many runs, and no file of its page."""
+        return self.command.startswith(f"chaosctl compare {REVIEW_FOLDER}/")
+
     def today(self) -> list[str]:
         """Run the command, and return the lines that the page should have."""
         if self.rows:
@@ -88,8 +96,8 @@ class Shown:
         if self.block is CRASHES:
             (pattern,) = json.loads(_output(f"{self.command} --json"))["patterns"]
             return _crash_table(pattern["crashes"]["rows"])
-        output = _output(self.command, self.page, after=self.reported_run)
-        lines = [line.rstrip() for line in output.splitlines()]
+        output = _output(self.command, None if self.is_review else self.page, after=self.reported_run)
+        lines = [line.rstrip() for line in TIME_IN_FOLDER.sub("TIME", output).splitlines()]
         if self.written[:1] == (OMISSION,):
             return [OMISSION, *takewhile(bool, lines[lines.index(self.written[1]) :])]
         return lines
@@ -213,7 +221,7 @@ def write(page: Path, word: str, *, only_outputs: bool) -> None:
     """Regenerate the blocks whose command or page has `word` in its name, and save the page after each."""
     for entry in shown(page):
         is_selected = word in entry.command or word in str(page.relative_to(ROOT))
-        if is_selected and not (only_outputs and entry.block in (TABLE, ANSWER)):
+        if is_selected and not (only_outputs and (entry.block in (TABLE, ANSWER) or entry.is_review)):
             print(entry.command, file=sys.stderr, flush=True)
             replace = _replacement(entry, entry.today())
             text = page.read_text(encoding="utf-8")

@@ -53,7 +53,8 @@ WORDS_THAT_NEED_SERVERS = ("transactional-message/redis-", "postgresql", "ticket
 OUTPUTS = [output for page in (*ALL_PAGES, write_tables.MORE_TABLES) for output in write_tables.shown(page)]
 TABLES = [output for output in OUTPUTS if output.rows]
 ANSWERS = [output for output in OUTPUTS if output.block is write_tables.ANSWER]
-PLAIN_OUTPUTS = [output for output in OUTPUTS if output not in TABLES + ANSWERS]
+REVIEWS = [output for output in OUTPUTS if output.is_review]
+PLAIN_OUTPUTS = [output for output in OUTPUTS if output not in TABLES + ANSWERS + REVIEWS]
 LINK = re.compile(r"\]\(([^):#]*)(?:#([^)]+))?\)")
 """The end of a local Markdown link, `](file#anchor)`. Either part may be missing."""
 CLASSIC_MISTAKE = re.compile(r"\| `([\w/-]+)`[^|]*\| `(chaosctl explore (\S+\.toml)[^`]*)`")
@@ -191,6 +192,19 @@ def test_tables_have_the_values_of_their_commands(table):
     assert list(table.written) == table.today(), HOW_TO_UPDATE
 
 
+@pytest.mark.conformance
+def test_design_reviews_are_up_to_date():
+    """They are one test, so that a review which several pages show runs only once."""
+    assert [list(review.written) for review in REVIEWS] == [review.today() for review in REVIEWS], HOW_TO_UPDATE
+
+
+def test_the_design_reviews_of_the_pages_have_no_unproven_value():
+    assert REVIEWS != []
+    for review in REVIEWS:
+        assert "per year" in "".join(review.written), HOW_TO_UPDATE
+        assert not re.search("[?≥]", "".join(review.written)), review.page
+
+
 @pytest.mark.rows(ci=slice(1, 2))  # Its neighbours share the command of a table, which makes many runs.
 @pytest.mark.thorough
 @pytest.mark.parametrize("answer", ANSWERS, ids=lambda answer: answer.command)
@@ -253,7 +267,7 @@ def test_commands_exit_as_documented(page, size, checkout):
     Commands of tables, extend.md and performance.md have their own tests, and test_wheel.py runs those of the README.
     """
     write_tables.save_files(page, checkout)
-    skipped = {*NOT_RUN, *(table.command for table in TABLES)}
+    skipped = {*NOT_RUN, *(table.command for table in TABLES + REVIEWS)}
     if page.name == "your-service.md":
         skipped.add("chaosctl run kvd.toml")  # The README has it too.
     if page.name == "your-application.md":  # The examples have tests of their own.
