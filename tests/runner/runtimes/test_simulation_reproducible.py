@@ -28,6 +28,7 @@ LIBRARY = {  # As in conftest.py, which another version of Python can't import.
     f"{path.parent.name}/{path.stem}": path
     for folder in (TESTS.parent / "experiments", TESTS / "experiments")
     for path in sorted(folder.glob("*/*.toml"))
+    if path.parent.name != "review"  # Only `compare` loads a design review.
 }
 SAMPLE_EXPERIMENTS = [  # Per pattern, one run with losses or crashes, and one with a pause or a partition.
     "raft-election/leader-crash",
