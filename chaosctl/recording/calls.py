@@ -139,7 +139,7 @@ class Call(msgspec.Struct, gc=False):
     @property
     def is_in_time(self) -> bool:
         """Whether it succeeded, or was validly rejected, within the timeout."""
-        return self.has_result and self.ended_ns <= self.deadline_ns
+        return self.completed is not None and self.completed.is_result and self.completed.time <= self.deadline_ns
 
     @property
     def has_timed_out(self) -> bool:

@@ -11,6 +11,7 @@ import msgspec
 
 from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import RUNNER
+from chaosctl.recording.events import EventIndex
 from chaosctl.recording.files.log_files import StoredRows
 from chaosctl.recording.files.log_parts import Focus, rows_in_focus
 from chaosctl.recording.recording import Recording
@@ -40,8 +41,8 @@ def rows_by_time(recording: Recording, focus: Focus | None = None) -> Iterator[R
     """Like `rows_in_order`, but faster, because rows with the same time come log by log."""
     events: Iterable[EventRow] = recording.events
     messages = recording.messages()
-    if focus and isinstance(events, StoredRows):
-        events = rows_in_focus(events, focus)
+    if focus and isinstance(events, EventIndex):
+        events = events.in_focus(focus)
     if focus and isinstance(recording.messages, StoredRows):
         messages = rows_in_focus(recording.messages, focus)
     return merge(recording.faults, recording.operations, events, messages, key=attrgetter("time"))

@@ -11,6 +11,7 @@ import zlib
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import cached_property
 from io import BytesIO
 from itertools import chain, islice
 from pathlib import Path
@@ -37,6 +38,9 @@ MAX_LINE_BYTES = 64 * MIB
 CHUNK_BYTES = MIB // 4
 LINES_PER_BATCH = 512
 
+MAX_KEPT_BYTES = MIB
+"""The rows of a file up to this size stay in memory. Compressed, these are about 50,000 messages, which take 25 MB."""
+
 INVALID_LINE = (msgspec.MsgspecError, UnicodeDecodeError, RecursionError)
 """What decoding a line may raise."""
 
@@ -58,13 +62,21 @@ def bytes_to_append(path: Path, lines: bytes) -> bytes:
 
 @dataclass(frozen=True)
 class StoredRows(Generic[Row]):
-    """The rows of a file that may not fit in memory. Each iteration reads it again, as `read_rows` does."""
+    """The rows of a file. A short one is read once. A long one may not fit in memory, so each iteration reads it."""
 
     path: Path
     row_type: type[Row]
 
     def __iter__(self) -> Iterator[Row]:
-        return read_rows(self.path, self.row_type)
+        return read_rows(self.path, self.row_type) if self.kept is None else iter(self.kept)
+
+    @cached_property
+    def kept(self) -> list[Row] | None:
+        """All rows, or None if the file is long or damaged. Each reader then meets the damage at its place."""
+        with suppress(OSError, BadInput):
+            if self.path.stat().st_size <= MAX_KEPT_BYTES:
+                return list(read_rows(self.path, self.row_type))
+        return None
 
     __call__ = __iter__  # `Recording.messages` is a function.
 

@@ -18,8 +18,10 @@ received, and the diagram says so.
 """
 
 import re
+from bisect import bisect_left
 from collections import defaultdict, deque
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
+from itertools import groupby
 from typing import Any, NamedTuple
 
 import msgspec
@@ -61,10 +63,15 @@ _Content = tuple[str, bytes]
 """What a message shares with its copies and retries: its sender, and its fields except `msg_id`."""
 
 
-def entries_between(
-    recording: Recording, start_ns: int, end_ns: int, *, may_skip: bool = True, decisive: Sequence[Span] = ()
+def entries_between(recording: Recording, start_ns: int, end_ns: int, *, may_skip: bool = True) -> list[Entry]:
+    """Return the `entries_within` one span."""
+    return entries_within(recording, [(start_ns, end_ns)], may_skip=may_skip)
+
+
+def entries_within(
+    recording: Recording, spans: Sequence[Span], *, may_skip: bool = True, decisive: Sequence[Span] = ()
 ) -> list[Entry]:
-    """Return at most MAX_ENTRIES of what happened in a closed time span, in order. Raises BadInput for a damaged log.
+    """Return at most MAX_ENTRIES of what happened in each closed span, in order. Raises BadInput for a damaged log.
 
     In a busy run, we skip rows to save room for what follows the start or the end of a later fault:
 
@@ -74,15 +81,30 @@ def entries_between(
     A row that tells what became of a known message is never skipped. Nor is a row in one of the short `decisive`
     spans, which may lie long before `start_ns`, and may add another MAX_ENTRIES.
     """
+    spans = merge_spans(spans)
+    ends_ns = [end_ns for _, end_ns in spans]
+    rows = rows_in_order(recording, Focus([*spans, *decisive]))
+    entries: list[Entry] = []
+    for number, rows_until_end in groupby(rows, key=lambda row: bisect_left(ends_ns, row.time)):
+        if number == len(spans):
+            break
+        start_ns, _ = spans[number]
+        entries += _entries_from(start_ns, rows_until_end, recording, decisive, may_skip=may_skip)
+    return entries
+
+
+def _entries_from(
+    start_ns: int, rows: Iterable[Row], recording: Recording, decisive: Sequence[Span], *, may_skip: bool
+) -> list[Entry]:
     tracker = _Tracker(recording)
     entries: list[Entry] = []
     skip_from = ENTRIES_BEFORE_SKIPPING
     upcoming = deque(merge_spans(decisive))
-    for row in rows_in_order(recording, Focus([(start_ns, end_ns), *decisive])):
+    for row in rows:
         while upcoming and upcoming[0][1] < row.time:
             upcoming.popleft()
         limit = 2 * MAX_ENTRIES if upcoming else MAX_ENTRIES
-        if row.time > end_ns or len(entries) >= limit:
+        if len(entries) >= limit:
             break
         if isinstance(row, FaultRow):
             skip_from = max(skip_from, len(entries) + ENTRIES_AFTER_FAULT)

@@ -64,6 +64,8 @@ def outages_of_some_clients(recording: Recording) -> list[ListedOutage]:
     line, which leaves nothing to tell about the clients of n4 alone.
     """
     outages = outages_of(recording)
+    if not outages.troubled_homes:
+        return []
     listed = []
     told: set[int] = set()  # The unserved operations that some line covers.
     for outage in outages.of_system:
@@ -73,7 +75,7 @@ def outages_of_some_clients(recording: Recording) -> list[ListedOutage]:
         told.update(call.invoked.index for call in period.unserved)
 
     groups = [(side.homes, outages.of_side(side)) for side in demand_of(recording).phases.sides]
-    for home in sorted(outages.homes):
+    for home in sorted(outages.homes & outages.troubled_homes):
         one_home = frozenset([home])
         groups.append((one_home, outages.of_clients(one_home)))
     for homes, of_group in groups:
@@ -88,7 +90,8 @@ def outages_of_some_clients(recording: Recording) -> list[ListedOutage]:
 @cached_per_recording
 def counted_outages(recording: Recording) -> list[OutageEstimate]:
     """Return the outages that count for the system's downtime, except those that are too short to list."""
-    return notable_outages(outages_of(recording).counted_for_slice(Slice()))
+    outages = outages_of(recording)
+    return notable_outages(outages.counted_for_slice(Slice())) if outages.troubled_homes else []
 
 
 @cached_per_recording

@@ -7,12 +7,18 @@ from itertools import accumulate
 import msgspec
 import pytest
 
+from chaosctl.recording.files import log_files
 from chaosctl.recording.files.log_files import LINES_PER_BATCH, StoredRows
 from chaosctl.recording.files.log_parts import Focus, rows_in_focus
 from chaosctl.recording.records import MessageRow
 from chaosctl.support.errors import BadInput
 
 ROW_COUNT = 20 * LINES_PER_BATCH + 7
+
+
+@pytest.fixture(autouse=True)
+def long_logs(monkeypatch):
+    monkeypatch.setattr(log_files, "MAX_KEPT_BYTES", 0)
 
 
 def lines_at(times_ns):

@@ -10,9 +10,9 @@ import tracemalloc
 import msgspec
 import pytest
 
-from chaosctl.recording.events import ROWS_PER_BLOCK, node_events, was_emitted
+from chaosctl.recording.events import node_events, was_emitted
 from chaosctl.recording.files.folder import MESSAGES_FILE
-from chaosctl.recording.files.log_files import count_rows
+from chaosctl.recording.files.log_files import LINES_PER_BATCH, count_rows
 from chaosctl.recording.files.recorder import Recorder
 from chaosctl.recording.files.stored_run import read_recording
 from chaosctl.recording.records import EventRow, MessageRow
@@ -73,7 +73,7 @@ def test_a_repetitive_message_is_not_taken_for_a_bomb(recorder, tmp_path):
 @pytest.mark.thorough
 def test_many_events_keep_their_order_in_little_memory(recorder):
     rows = []
-    for number in range(2 * ROWS_PER_BLOCK + 100):  # Two compressed blocks, and a part of a third.
+    for number in range(2 * LINES_PER_BATCH + 100):  # Two compressed blocks, and a part of a third.
         name = "often" if number % 1000 else "rare"
         rows.append(EventRow(time=0, node="n1", event=name, id=f"n1/0/{number}", fields={"n": number}))
     for row in rows:

@@ -1,20 +1,23 @@
 """Reads the logs around the scope of an excerpt, and finds its evidence, milestones and fault targets in them."""
 
 from array import array
+from bisect import bisect_left
 from collections import deque
 from collections.abc import Sequence, Set
 from functools import cached_property
 from itertools import compress, takewhile
+from operator import attrgetter
 
+from chaosctl.analysis.facts.leadership import terms_of
 from chaosctl.analysis.facts.phases import FaultPeriod
 from chaosctl.faults.node_faults import Operator
 from chaosctl.node.variables import VARIABLES_CHANGED
-from chaosctl.recording.calls import Call
+from chaosctl.recording.calls import Call, workload_calls
 from chaosctl.recording.recording import Recording, RunInfo
-from chaosctl.recording.spans import merge_spans
+from chaosctl.recording.spans import Span
 from chaosctl.reports.sequence.excerpt.scope import MARGIN_NS, ExcerptScope
 from chaosctl.reports.sequence.threads import Action, Emitted, Entry, TracedMessage
-from chaosctl.reports.sequence.tracing import entries_between
+from chaosctl.reports.sequence.tracing import entries_within
 from chaosctl.reports.sequence.words import MAX_TRIGGER_NS
 from chaosctl.support.units import NS_PER_MS
 
@@ -25,6 +28,12 @@ MAX_DISTANCE = 2
 """How many messages we follow back from the one that caused a cited step: from a vote to its request, and one more."""
 
 MAX_HELD_BACK = 5
+
+MAX_TRACED_CALLS = 1000
+"""The excerpt of a pass is *busy* if more operations succeed in it. To trace one costs more than to simulate it."""
+
+CALLS_AROUND_CHANGE = 30
+"""How many successes before and after each change a busy excerpt traces. Its examples are among these."""
 
 
 class ExcerptLogs:
@@ -100,17 +109,52 @@ def read_logs(
     calls = [*scope.evidence.calls.values(), *script]
     first_ns = min([scope.start_ns, *(call.invoked.time for call in calls)]) - MARGIN_NS
     last_ns = max([scope.end_ns + 2 * MARGIN_NS, scope.evidence.last_ns, *(call.ended_ns for call in calls)])
-    spans = [(first_ns, last_ns)]
+    busy_spans = _spans_if_busy(recording, scope, first_ns, last_ns)
+    spans = list(busy_spans or [(first_ns, last_ns)])
     decisive = [(at_ns - SHORT_MARGIN_NS, at_ns + SHORT_MARGIN_NS) for at_ns in _decisive_times_ns(recording, scope)]
     for fault in scope.faults:  # For a fault before `first_ns`, read only the instants of its start and end.
         decisive += [(at_ns, at_ns + 1) for at_ns in (fault.start_ns, fault.end_ns) if at_ns < first_ns]
     spans += [(each.time_ns - MARGIN_NS, each.time_ns + SHORT_MARGIN_NS) for each in scope.milestones]
     if early:
         spans.append((min(call.invoked.time for call in early), early[-1].ended_ns + SHORT_MARGIN_NS))
-    entries: list[Entry] = []
-    for span in merge_spans(spans):
-        entries += entries_between(recording, *span, decisive=decisive)
+    entries = entries_within(recording, spans, decisive=decisive)
+    if busy_spans:  # A message that is on its way when a span ends would be drawn as arrived, but may have been lost.
+        entries = [entry for entry in entries if not _is_in_flight(entry)]
     return ExcerptLogs(recording.info, scope, entries)
+
+
+def _is_in_flight(entry: Entry) -> bool:
+    if not isinstance(entry, TracedMessage):
+        return False
+    return entry.delivered_ns is None and not entry.lost_because and not entry.is_ignored
+
+
+def _spans_if_busy(recording: Recording, scope: ExcerptScope, first_ns: int, last_ns: int) -> list[Span]:
+    """Return the times around the *changes* of faults and leaders, or [] if everything between two times is traced.
+
+    The margins are counted in successes, so an outage that begins or ends with a change is traced whole:
+
+        successes   ||||||||||||||||         ||||||||||||||||||||||||||||||||||||
+        changes                     crash   new leader             restart
+        traced                  [----------------]             [-------]
+    """
+    successes = [
+        call for call in workload_calls(recording) if first_ns <= call.sent_ns <= last_ns and call.outcome == "ok"
+    ]
+    may_strike_later = any(fault.row.fault.match_table() for fault in scope.faults)  # It waits for its message.
+    if len(successes) <= MAX_TRACED_CALLS or scope.is_of_failure or may_strike_later:
+        return []
+
+    changes_ns = [scope.start_ns, *(fault.end_ns for fault in scope.faults)]
+    changes_ns += [term.start_ns for term in terms_of(recording) if scope.start_ns < term.start_ns <= scope.end_ns]
+    spans = []
+    for change_ns in changes_ns:
+        position = bisect_left(successes, change_ns, key=attrgetter("sent_ns"))
+        first, stop = position - CALLS_AROUND_CHANGE, position + CALLS_AROUND_CHANGE
+        start_ns = successes[first].sent_ns if first >= 0 else first_ns
+        end_ns = max(call.ended_ns for call in successes[position:stop]) if stop <= len(successes) else last_ns
+        spans.append((start_ns, max(end_ns, change_ns + SHORT_MARGIN_NS)))
+    return spans
 
 
 def _decisive_times_ns(recording: Recording, scope: ExcerptScope) -> list[int]:
