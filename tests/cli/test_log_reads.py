@@ -1,4 +1,8 @@
-"""A command reads each log at most once, and only if it needs it, because the logs of a long run are large."""
+"""A command reads each log at most once, and only if it needs it, because the logs of a long run are large.
+
+The exception is a message log that is too long to keep in memory. A page, the diagram of a failure, and a check that
+looks into messages each read that again.
+"""
 
 from collections import Counter
 from pathlib import Path
@@ -15,6 +19,7 @@ from chaosctl.recording.files.folder import (
     VERDICT_FILE,
 )
 from tests.cli.commands import run_chaosctl, write
+from tests.conftest import text_of
 
 pytestmark = pytest.mark.thorough
 
@@ -27,11 +32,10 @@ faults = [{{ kind = "crash", target = "n2", at = "1s", duration = "200ms" }}]
 FOLDER = Path("results/crash/latest")
 
 
-@pytest.fixture(params=["raft", "two-phase-commit"])
-def reads(request, tmp_path, monkeypatch):
-    """Write crash.toml, and return how many rows have been read from each log."""
+@pytest.fixture
+def reads(tmp_path, monkeypatch):
+    """Return how many rows have been read from each log."""
     monkeypatch.chdir(tmp_path)
-    write({"crash.toml": EXPERIMENT.format(pattern=request.param)})
     counts = Counter()
     read_lines = log_files.read_lines
 
@@ -44,11 +48,27 @@ def reads(request, tmp_path, monkeypatch):
     return counts
 
 
-def row_counts(*names):
-    return {name: log_files.count_rows(FOLDER / name) for name in names}
+@pytest.fixture
+def long_logs(monkeypatch):
+    monkeypatch.setattr(log_files, "MAX_KEPT_BYTES", 0)
 
 
-def test_a_run_reads_no_messages_and_a_check_reads_them_once_for_the_same_results(reads):
+def row_counts(*names, folder=FOLDER):
+    return Counter({name: log_files.count_rows(folder / name) for name in names})
+
+
+def assert_read_once(reads, command, folder):
+    reads.clear()
+    run_chaosctl(command)
+    assert reads[EVENTS_FILE], command
+    del reads[FAULTS_FILE]  # It has a few rows, which the search for a cause reads again.
+    assert reads <= row_counts(HISTORY_FILE, EVENTS_FILE, MESSAGES_FILE, folder=folder), command
+
+
+@pytest.mark.usefixtures("long_logs")
+@pytest.mark.parametrize("pattern", ["raft", "two-phase-commit"])
+def test_a_run_reads_no_messages_and_a_check_reads_them_once_for_the_same_results(reads, pattern):
+    write({"crash.toml": EXPERIMENT.format(pattern=pattern)})
     screen = run_chaosctl("run --simulate crash.toml")
     assert reads == row_counts(HISTORY_FILE, EVENTS_FILE, FAULTS_FILE)
     results = [(FOLDER / name).read_bytes() for name in (METRICS_FILE, VERDICT_FILE)]
@@ -59,3 +79,13 @@ def test_a_run_reads_no_messages_and_a_check_reads_them_once_for_the_same_result
     assert reads == row_counts(HISTORY_FILE, EVENTS_FILE, FAULTS_FILE, MESSAGES_FILE)
     assert [(FOLDER / name).read_bytes() for name in (METRICS_FILE, VERDICT_FILE)] == results
     assert checked_screen.splitlines()[:4] == screen.splitlines()[:4]
+
+    assert_read_once(reads, "report crash", FOLDER)
+
+
+def test_no_command_reads_a_log_of_a_failed_run_twice(reads):
+    write({"crash.toml": text_of("paxos/promise-unsynced")})
+    folder = Path("results/paxos-promise-unsynced/latest")
+    assert_read_once(reads, "run --simulate crash.toml", folder)
+    for command in ("check", "report", "report --html", "report --html --junit all.xml"):
+        assert_read_once(reads, f"{command} {folder}", folder)

@@ -6,6 +6,7 @@ For example:
 """
 
 from collections.abc import Iterator, Sequence
+from operator import attrgetter
 from statistics import median
 
 from chaosctl.analysis.facts.phases import AFTER, BEFORE
@@ -13,6 +14,7 @@ from chaosctl.analysis.metrics.demand import demand_of
 from chaosctl.recording.calls import Call
 from chaosctl.recording.recording import Recording
 from chaosctl.reports.wording.numbers import value_text
+from chaosctl.support.grouping import grouped
 from chaosctl.support.units import NS_PER_MS
 
 LASTING_RISE = 3
@@ -38,10 +40,10 @@ def lasting_slowness(recording: Recording, *, is_disturbed: bool) -> Iterator[st
     rise = DISTURBED_RISE if is_disturbed else LASTING_RISE
     demand = demand_of(recording)
     answers = [call for call in demand.calls if call.has_result]
-    for node in ("", *recording.info.nodes):  # "" stands for the whole system.
-        calls = [call for call in answers if not node or call.node == node]
-        before = [call for call in calls if demand.phases.phase_at(call.due_ns) == BEFORE]
-        after = [call for call in calls if demand.phases.phase_at(call.due_ns) == AFTER]
+    by_node = grouped(answers, attrgetter("node")) | {"": answers}  # "" stands for the whole system.
+    for node in ("", *recording.info.nodes):
+        by_phase = grouped(by_node[node], lambda call: demand.phases.phase_at(call.due_ns))
+        before, after = by_phase[BEFORE], by_phase[AFTER]
         if min(len(before), len(after)) < MIN_RESPONSES:
             continue
         usual_ns = _median_ns(before)

@@ -15,8 +15,7 @@ from chaosctl.analysis.facts.member_changes import committed_changes
 from chaosctl.analysis.facts.phases import Phases
 from chaosctl.analysis.findings.gravity import Gravity, gravity_of
 from chaosctl.analysis.metrics.demand import demand_of
-from chaosctl.analysis.metrics.outage_estimate import notable_outages
-from chaosctl.analysis.metrics.outages import outages_of, parts_within
+from chaosctl.analysis.metrics.outages import outages_of
 from chaosctl.experiment.suggestions import join_names
 from chaosctl.recording.event_types.runner import FaultLengthened, RateChosen, ScenarioLearned
 from chaosctl.recording.events import events_of
@@ -112,8 +111,7 @@ def _adaptations(recording: Recording) -> Iterator[str]:
         length, failover = (value_text(time_ns / NS_PER_S, "s") for time_ns in (last.length_ns, last.failover_ns))
         why = f"a failover took {failover}" if last.failover_ns else "no step measures a failover"
         yield f"faults of up to {length}, because {why}"
-    outages = outages_of(recording)
-    if held := notable_outages(parts_within(outages.of_system, outages.held_spans)):
+    if held := outages_of(recording).notable_while_held():
         length = value_text(sum(outage.seconds for outage in held), "s")
         yield f"downtime leaves out {length}, because chaosctl kept the system down"
 
