@@ -147,14 +147,19 @@ def _spans_if_busy(recording: Recording, scope: ExcerptScope, first_ns: int, las
 
     changes_ns = [scope.start_ns, *(fault.end_ns for fault in scope.faults)]
     changes_ns += [term.start_ns for term in terms_of(recording) if scope.start_ns < term.start_ns <= scope.end_ns]
-    spans = []
-    for change_ns in changes_ns:
-        position = bisect_left(successes, change_ns, key=attrgetter("sent_ns"))
-        first, stop = position - CALLS_AROUND_CHANGE, position + CALLS_AROUND_CHANGE
-        start_ns = successes[first].sent_ns if first >= 0 else first_ns
-        end_ns = max(call.ended_ns for call in successes[position:stop]) if stop <= len(successes) else last_ns
-        spans.append((start_ns, max(end_ns, change_ns + SHORT_MARGIN_NS)))
-    return spans
+    return [_span_around(change_ns, successes, (first_ns, last_ns)) for change_ns in changes_ns]
+
+
+def _span_around(change_ns: int, successes: Sequence[Call], whole: Span) -> Span:
+    """Return the time of the successes around a change. On a side with too few, it reaches to the end of `whole`."""
+    start_ns, end_ns = whole
+    position = bisect_left(successes, change_ns, key=attrgetter("sent_ns"))
+    if position >= CALLS_AROUND_CHANGE:
+        start_ns = successes[position - CALLS_AROUND_CHANGE].sent_ns
+    following = successes[position : position + CALLS_AROUND_CHANGE]
+    if len(following) == CALLS_AROUND_CHANGE:
+        end_ns = max(call.ended_ns for call in following)
+    return start_ns, max(end_ns, change_ns + SHORT_MARGIN_NS)
 
 
 def _decisive_times_ns(recording: Recording, scope: ExcerptScope) -> list[int]:
