@@ -12,11 +12,10 @@ from chaosctl.recording.files.folder import LAST_COMMAND_FILE, RUN_FILE, safe_jo
 from chaosctl.recording.files.origin import read_origin
 from chaosctl.recording.files.run_lookup import read_last_command, runs_of
 from chaosctl.reports.searches.finished_search import FinishedSearch
-from chaosctl.search.review.document import REVIEW_FILE
 from chaosctl.support.errors import BadInput
 
 SEARCH_COMMANDS = ("explore", "sweep", "verify")
-COMPARISON_FILES = ("compare.json", REVIEW_FILE)
+COMPARISON_FILES = ("compare.json", "review.json")
 
 RESUME_ADVICE = "To resume its simulations, run the same command again."
 
