@@ -64,6 +64,11 @@ class Fault(FaultTable):
         """Return the typical delay of a message or an fsync. It is infinite unless the fault only slows them down."""
         return inf
 
+    def time_shift_s(self) -> float:
+        """Return by how much it moves events against the timers of the nodes, as a delay or a clock's offset does."""
+        latency_s = self.added_latency_s()
+        return 0.0 if latency_s == inf else latency_s
+
     def may_worsen_with_time(self) -> bool:
         """Return whether hours of it may do harm of which seconds show no sign, as when a queue slowly fills."""
         return False

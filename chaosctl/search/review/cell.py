@@ -85,10 +85,10 @@ class _Runs:
         self._by_toml: dict[str, ShortRun] = {}
 
     def outcome(self) -> RealOutcome:
-        """Return what the runs show. If they do not agree, try once more with runs that are twice as long."""
+        """Return what the runs show. If that leaves a doubt, try once more with runs that are twice as long."""
         times = self._with_operator(self._aimed(LongTimes.of(self._job.design, self._job.fault)))
         outcome = self._outcome_with(times, times.shortest_gap_s)
-        if None in outcome.harms.values() and not outcome.failed_checks:
+        if outcome.needs_longer_runs and not outcome.failed_checks:
             return self._outcome_with(times, 2 * times.shortest_gap_s)
         return outcome
 

@@ -21,7 +21,8 @@ from chaosctl.experiment.load import load
 from chaosctl.experiment.review import Design, YearlyFault
 from chaosctl.experiment.timeouts import TIMEOUTS_IN_A_ROW, Timeouts, TimeSetting
 from chaosctl.experiment.toml.dump import dump_tables
-from chaosctl.experiment.values import TomlTable, duration_text
+from chaosctl.experiment.validation.options import duration_options
+from chaosctl.experiment.values import TomlTable, children, duration_text
 from chaosctl.faults.fault import Fault
 from chaosctl.node.backoff import longest_wait_s, total_wait_s
 from chaosctl.node.pattern import Duration, OutageCommand, Pattern, Retry, Timeout
@@ -68,7 +69,7 @@ class LongTimes:
         long_options_s = {
             name: each.value_s for name, each in timeouts.used_options.items() if _is_long(each, timeouts)
         }
-        settling_s = TIMEOUTS_IN_A_ROW * max(_other_timers_s(timeouts, injected))
+        settling_s = TIMEOUTS_IN_A_ROW * max(_other_timers_s(subject, injected))
         return cls(
             design,
             fault,
@@ -113,7 +114,10 @@ class LongTimes:
 
     def duration_s(self, gaps: Gaps) -> float:
         """Return the experiment's `duration`. A fault that waits for a trigger may begin, and so end, later."""
-        return self.warm_up_s(gaps) + self.fault_length_s(gaps) + (self.settling_s if self.trigger else 0)
+        end_s = self.warm_up_s(gaps) + self.fault_length_s(gaps)
+        if self.trigger or "when" in self.fault.keys:
+            return end_s + self.settling_s
+        return end_s
 
     def experiment_toml(self, gaps: Gaps) -> str:
         """Return the ordinary experiment file of a run with these gaps."""
@@ -139,16 +143,31 @@ def _is_long(option: TimeSetting, timeouts: Timeouts) -> bool:
     return option.kind in (Timeout, Duration) and (option.fixed_s or 0) > timeouts.client_timeout.value_s
 
 
-def _other_timers_s(timeouts: Timeouts, fault: Fault) -> Iterator[float]:
+def _other_timers_s(subject: PatternSubject, fault: Fault) -> Iterator[float]:
     """Yield the longest wait of each timer that is not shortened, and the delay that the fault adds."""
+    timeouts = subject.timeouts
     yield timeouts.client_timeout.value_s
     for option in timeouts.used_options.values():
         if option.kind == Retry:
             yield longest_wait_s(option.value_s)
         elif not _is_long(option, timeouts):
             yield option.value_s
-    if math.isfinite(fault.added_latency_s()):
-        yield fault.added_latency_s()
+    yield fault.time_shift_s()
+
+    # `Timeouts` leaves out the options that may be a list or None, and those of the workload.
+    system, workload = subject.experiment.system, subject.experiment.workload
+    for name in duration_options(subject.pattern.options) - timeouts.options.keys():
+        yield from _numbers_in(system.options.get(name))
+    for name in duration_options(catalogue().workload_options(subject.workload_kind)):
+        yield from _numbers_in(workload.options.get(name))
+    yield workload.retries * (workload.timeout + workload.backoff)
+
+
+def _numbers_in(value: object) -> Iterator[float]:
+    if isinstance(value, int | float):
+        yield value
+    for _key, child in children(value):
+        yield from _numbers_in(child)
 
 
 def _tries_s(pattern: Pattern, timeouts: Timeouts) -> Iterator[float]:

@@ -17,8 +17,12 @@ from chaosctl.search.review.document import LOSS_TIME
 from chaosctl.search.review.long_times import Gaps, LongTimes
 from chaosctl.search.review.projection import ProjectedTime, ValueRange, covering, project
 from chaosctl.search.review.short_run import DOWNTIME, LASTING_METRICS, HarmKey, ShortRun
+from chaosctl.search.statistics import ALPHA
 
 LOST_WRITES = "lost-writes"
+
+SLOWING_ALPHA = ALPHA / 50
+"""The significance level of one cell, such that chance makes at most 5 % of the tables with 50 cells unknown."""
 
 
 class Ruling(NamedTuple):
@@ -35,6 +39,7 @@ class _Stretch(NamedTuple):
     """By how much it is longer in reality than in the longest run."""
     failing_share: float
     is_partial_outage: bool
+    slowing_p_value: float
 
 
 class RealOutcome:
@@ -93,7 +98,18 @@ class RealOutcome:
                 return run.why_untested
         if self.is_projected and self.times.may_worsen_unseen:
             return "Short runs prove no limit here, because a queue may fill, or a rare event come, much later."
+        if self._is_slowing(SLOWING_ALPHA):
+            return "Requests became ever slower during the fault, so they may time out later."
         return ""
+
+    def _is_slowing(self, alpha: float) -> bool:
+        """Return whether the latency kept rising in a gap that we have shortened, as behind a queue that grows."""
+        return any(stretch.skipped_s and stretch.slowing_p_value <= alpha for stretch in self._stretches)
+
+    @property
+    def needs_longer_runs(self) -> bool:
+        """Whether the runs disagree, or hint at a rising latency that they are too short to prove."""
+        return None in self.harms.values() or (self._is_slowing(ALPHA) and not self._why_only_lower_bounds)
 
     # Counts.
 
@@ -129,7 +145,8 @@ class RealOutcome:
             steady_s = gap_s / 2 - timeout_s
             share = run.failing_share(end_s - gap_s / 2, end_s - timeout_s)
             is_partial_outage = share > 0 and not run.regions_down_for(steady_s)
-            stretches.append(_Stretch(real_gap_s - gap_s, share, is_partial_outage))
+            slowing_p_value = run.slowing_p_value(end_s - gap_s + self.times.settling_s, end_s - timeout_s)
+            stretches.append(_Stretch(real_gap_s - gap_s, share, is_partial_outage, slowing_p_value))
         return stretches[: self.times.real_times_s.index(self.times.fault.duration_s) + 1]
 
     @property
@@ -150,6 +167,8 @@ class RealOutcome:
         if loss_time is None:
             return None
         counted = covering([run.lost_writes for run in self.runs.values()])
+        if any(run.checks_with(Verdict.UNKNOWN) for run in self.runs.values()):  # It may have missed a loss.
+            counted = counted.without_upper_bound()
         if not self.is_projected:
             return self._as_far_as_proven(counted)
         if math.isinf(loss_time.seconds.high):
@@ -206,15 +225,14 @@ class RealOutcome:
         minimum, maximum = threshold.allowed
         if value and (value.low > maximum or value.high < minimum):
             return Ruling(Verdict.FAIL, f"{name} is not met.")
+        if not self.is_projected:
+            return Ruling(results[0].result, "" if results[0].result == Verdict.PASS else f"{name}: {results[0].claim}")
+        if value is None and all(result.value is not None for result in results):
+            return Ruling(Verdict.UNKNOWN, f"{name}: the runs do not show its value at the real length.")
         for result in results:
-            if result.result == Verdict.FAIL and not self.is_projected:
-                return Ruling(Verdict.FAIL, f"{name} is not met.")
             if result.result == Verdict.UNKNOWN:  # A run may know of more doubts than its bounds show.
                 return Ruling(Verdict.UNKNOWN, f"{name}: {result.claim}")
-        if value is None:
-            return Ruling(
-                Verdict.UNKNOWN, f"{name}: its value changes with the fault's length, and cannot be projected."
-            )
+        assert value, "a run without a value is unknown"
         if value.low < minimum or value.high > maximum or _has_excess(results, maximum):
             return Ruling(Verdict.UNKNOWN, f"{name}: the limit lies within the bounds of its value.")
         return Ruling(Verdict.PASS)

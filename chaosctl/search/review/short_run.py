@@ -1,6 +1,7 @@
 """Simulates one run of a cell, and keeps what the projection needs of it."""
 
 import math
+from collections import defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import pairwise
@@ -22,6 +23,7 @@ from chaosctl.search.review.document import LOSS_TIME
 from chaosctl.search.review.long_times import Gaps, LongTimes
 from chaosctl.search.review.projection import ValueRange
 from chaosctl.search.seed_job import SeedJob, plan_of
+from chaosctl.search.statistics import signed_rank_p_value
 from chaosctl.support.units import NS_PER_S
 
 DOWNTIME = "downtime"
@@ -43,6 +45,9 @@ class RequestFate(NamedTuple):
     due_s: float
     """Counted from the start of the fault."""
     has_failed: bool
+    latency_ns: int
+    route: tuple[str, str]
+    """The kind of operation and the client's node. Requests with the same route take about equally long."""
 
 
 @dataclass(frozen=True)
@@ -68,7 +73,8 @@ class ShortRun:
         requests = []
         for call in workload_calls(recording):
             if call.ended_ns > start_ns:  # Earlier ones may have failed because no leader was elected yet.
-                requests.append(RequestFate((call.due_ns - start_ns) / NS_PER_S, has_failed=not call.is_in_time))
+                due_s = (call.due_ns - start_ns) / NS_PER_S
+                requests.append(RequestFate(due_s, not call.is_in_time, call.latency_ns, (call.kind, call.home)))
 
         losses = lost_writes(recording)
         perhaps_count = math.inf if losses.perhaps_count is None else losses.perhaps_count
@@ -92,6 +98,18 @@ class ShortRun:
         """Return the ratio of failures among the requests that were due in this time."""
         outcomes = [request.has_failed for request in self.requests if start_s <= request.due_s < end_s]
         return sum(outcomes) / len(outcomes) if outcomes else 0.0
+
+    def slowing_p_value(self, start_s: float, end_s: float) -> float:
+        """Return the p-value for the successes of this time becoming slower, from its first half to its second."""
+        latencies_by_route: defaultdict[tuple[str, str], list[int]] = defaultdict(list)
+        for request in self.requests:
+            if start_s <= request.due_s < end_s and not request.has_failed:
+                latencies_by_route[request.route].append(request.latency_ns)
+        rises_ns = []
+        for latencies_ns in latencies_by_route.values():
+            half = len(latencies_ns) // 2
+            rises_ns += [latencies_ns[index + half] - latencies_ns[index] for index in range(half)]
+        return signed_rank_p_value(rises_ns)
 
 
 def _why_untested(recording: Recording, fault_length_s: float) -> str:

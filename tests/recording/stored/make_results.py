@@ -42,12 +42,18 @@ ready = "http://{listen:8080}"
 operations.read = { get = "/{key}", missing = 404 }
 operations.write = { put = "/{key}", body = "{value}" }
 """
+REVIEW = """expect.thresholds = ["downtime < 5s"]
+faults = [{ name = "leader-crash", kind = "crash", target = "leader", duration = "30m", per_year = 4 }]
+designs.hot.system = { pattern = "primary-backup", options = { failover = "automatic" } }
+designs.manual.system = { pattern = "primary-backup", operator_delay = "15m" }
+"""
 FILES = {
     "good.toml": FAILOVER % "synchronous",
     "bad.toml": FAILOVER % "asynchronous",
     "raft.toml": RAFT,
     "hints.toml": HINTS,
     "service.toml": SERVICE,
+    "review.toml": REVIEW,
 }
 
 COMMANDS = {
@@ -64,6 +70,7 @@ COMMANDS = {
     "verified": "verify paxos/no-accept-quorum --workers 1 --time 20s",
     "application": "explore tickets.toml --workers 1 --only tickets",
     "compared": "compare good.toml --simulate --seeds 2 --vary system.options.mode=synchronous,asynchronous",
+    "reviewed": "compare review.toml",
 }
 
 
