@@ -16,7 +16,7 @@ from typing import Annotated
 import typer
 
 from chaosctl.analysis.metrics import METRICS
-from chaosctl.cli.options import AsCsv, Dask, Experiments, FirstSeed, Overrides, Results
+from chaosctl.cli.options import AsCsv, Dask, Experiments, FirstSeed, Overrides, Results, Workers
 from chaosctl.cli.output import (
     file_for_github,
     in_github,
@@ -109,6 +109,7 @@ def compare(
             help="Show this metric, also during faults, and for each side or region in which the variants differ.",
         ),
     ] = None,
+    workers: Workers = None,
     dask: Dask = None,
     overrides: Overrides = None,
     results: Results = Path("results"),
@@ -145,20 +146,20 @@ def compare(
             as_json=as_json, as_markdown=as_markdown, as_csv=as_csv, as_html=as_html, show_all=details
         )
         seed_range = range(first_seed, first_seed + (seeds or 1))
-        reviewed = run_and_save(review, seed_range, results, origin, dask)
-        output.write(reviewed)
+        reviewed = run_and_save(review, seed_range, results, origin, dask=dask, workers=workers)
+        output.write(reviewed, workers)
         if in_github():
             _report_review_to_github(reviewed, first_file)
         raise typer.Exit(reviewed["exit_code"])
 
     specs = _list_specs(experiments, broken_variants, vary, overrides)
-    runtime = _choose_runtime(specs, overrides, dask, simulate=simulate)
+    runtime = _choose_runtime(specs, overrides, dask, workers, simulate=simulate)
     seed_range = range(first_seed, first_seed + (seeds or DEFAULT_SEEDS[runtime]))
 
     columns = load_with_equal_timers(specs, overrides, simulate=runtime == "simulation")
     comparison = Comparison(columns, seed_range, runtime)
     folder = create_folder(comparison, results)
-    _run_columns(comparison, folder, dask)
+    _run_columns(comparison, folder, dask, workers)
 
     document = as_document(comparison, metrics)
     document["label_meanings"] = _explain_labels(comparison.columns, vary)
@@ -213,15 +214,21 @@ def _list_specs(
 
 
 def _choose_runtime(
-    specs: Sequence[ColumnSpec], overrides: Sequence[str], dask: str | None, *, simulate: bool | None
+    specs: Sequence[ColumnSpec],
+    overrides: Sequence[str],
+    dask: str | None,
+    workers: int | None,
+    *,
+    simulate: bool | None,
 ) -> str:
     """Return the runtime that the user asks for, or else "simulation" if all columns allow it. Raises BadInput."""
     if simulate is None:
         simulate = all(map(_can_simulate, _valid_experiments(specs, overrides)))
     if simulate:
         return "simulation"
-    if dask is not None:
-        raise BadInput("--dask: needs a simulation, but this comparison runs on real processes.")
+    for option, value in (("--dask", dask), ("--workers", workers)):
+        if value is not None:
+            raise BadInput(f"{option}: needs a simulation, but this comparison runs on real processes.")
     return "processes"
 
 
@@ -236,10 +243,12 @@ def _can_simulate(experiment: Experiment) -> bool:
     return isinstance(experiment, PatternExperiment) and "simulation" in experiment.expect.runtimes
 
 
-def _run_columns(comparison: Comparison, folder: Path, dask: str | None) -> None:
+def _run_columns(comparison: Comparison, folder: Path, dask: str | None, workers: int | None) -> None:
     """Run the columns with every seed, and show the progress."""
     is_simulated = comparison.runtime == "simulation"
-    run_jobs = simulation_pool(simulate_job, dask).run if is_simulated else prepare_process_runs(comparison, folder)
+    run_jobs = (
+        simulation_pool(simulate_job, dask, workers).run if is_simulated else prepare_process_runs(comparison, folder)
+    )
     with searching() as line:
 
         def show_progress(state: Comparison) -> None:

@@ -18,7 +18,9 @@ from chaosctl.search.review import create_folder, record_runs, run_review
 from chaosctl.search.review.document import REVIEW_FILE, ReviewDocument
 
 
-def run_and_save(review: Review, seeds: range, results: Path, origin: Origin, dask: str | None) -> ReviewDocument:
+def run_and_save(
+    review: Review, seeds: range, results: Path, origin: Origin, *, dask: str | None, workers: int | None
+) -> ReviewDocument:
     """Fill the cells with progress on stderr, and save the document. Ctrl-C leaves the unfinished cells unknown."""
     folder = create_folder(review, seeds, results)
     with searching() as line:
@@ -27,7 +29,7 @@ def run_and_save(review: Review, seeds: range, results: Path, origin: Origin, da
             line.show_or_log(f"compare: {finished:,} of {total:,} cells")
 
         show_progress(0, len(review.designs) * len(review.faults) * len(seeds))
-        document = run_review(review, seeds, folder, dask, show_progress)
+        document = run_review(review, seeds, folder, dask, show_progress, workers)
     screen = review_screen(document)
     document["headline"] = headline_text(screen.headline, UNICODE).plain
     document["answer"] = screen.answer
@@ -46,7 +48,7 @@ class ReviewOutput:
     as_html: bool
     show_all: bool
 
-    def write(self, document: ReviewDocument) -> None:
+    def write(self, document: ReviewDocument, workers: int | None) -> None:
         screen = review_screen(document, show_all=self.show_all)
         if self.as_json:
             print_json(document)
@@ -57,7 +59,7 @@ class ReviewOutput:
         else:
             print_screen(screen, standard_console(), is_whole=self.show_all)
         if self.as_html:
-            _write_html(document)
+            _write_html(document, workers)
 
 
 def review_markdown(screen: Screen, *, has_commands: bool = False) -> str:
@@ -72,7 +74,7 @@ def _print_csv(document: ReviewDocument, screen: Screen) -> None:
         print_notice(line.plain)
 
 
-def _write_html(document: ReviewDocument) -> None:
+def _write_html(document: ReviewDocument, workers: int | None) -> None:
     """Record the run of each cell, and write the page that opens them. After Ctrl-C, the page has only the table."""
     from chaosctl.reports.html.search_page import review_page  # noqa: PLC0415 - slow to import.
 
@@ -80,6 +82,6 @@ def _write_html(document: ReviewDocument) -> None:
     if not document["is_interrupted"]:
         with searching() as line:
             line.draw("compare: recording the run of each cell")
-            record_runs(document, file.parent)
+            record_runs(document, file.parent, workers)
         write_search_document(file, document)
     write_page(file.with_suffix(".html"), review_page(document, file.parent))

@@ -15,14 +15,14 @@ expect.thresholds = ["downtime < 5s"]
 faults = [{ name = "node", kind = "crash", target = "n1", duration = "1h", per_year = 2 }]
 designs.one.system = { pattern = "single" }
 """
-REPLICATED = 'designs.three.system = { pattern = "quorum-register", nodes = 3 }\n'
+REPLICATED = 'designs."three <b>".system = { pattern = "quorum-register", nodes = 3 }\n'
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(("more", "code"), [("", ExitCode.REGRESSED), (REPLICATED, ExitCode.PASSED)])
 def test_a_review_passes_if_some_design_meets_the_budget(more, code):
     write({"store.toml": REVIEW + more})
-    result = chaosctl("compare store.toml --json")
+    result = chaosctl("compare store.toml --json --workers 1")
     document = json.loads(result.stdout)
     assert result.exit_code == document["exit_code"] == code
     assert document["seeds"] == 1

@@ -47,14 +47,19 @@ def create_folder(review: Review, seeds: range, results_folder: Path) -> Path:
 
 
 def run_review(
-    review: Review, seeds: range, folder: Path, dask: str | None, progress: Callable[[int, int], None]
+    review: Review,
+    seeds: range,
+    folder: Path,
+    dask: str | None,
+    progress: Callable[[int, int], None],
+    workers: int | None = None,
 ) -> ReviewDocument:
     """Fill every cell with every seed, and save each cell's experiment in `folder`. The caller saves the document.
 
     `progress` gets the number of finished jobs, and of all. Ctrl-C leaves the unfinished cells unknown.
     """
     jobs = [CellJob(design, fault, seed) for seed, design, fault in product(seeds, review.designs, review.faults)]
-    finished = _fill_cells(jobs, dask, progress)
+    finished = _fill_cells(jobs, dask, workers, progress)
     filled: defaultdict[tuple[str, str], list[FilledCell]] = defaultdict(list)
     for job in jobs:
         unfinished = FilledCell(unknown_cell(job, "The review was interrupted."))
@@ -101,13 +106,13 @@ def run_review(
     }
 
 
-def record_runs(document: ReviewDocument, folder: Path) -> None:
+def record_runs(document: ReviewDocument, folder: Path, workers: int | None = None) -> None:
     """Repeat the run of each cell into a folder below the review's `folder`, and set `run` in the cell."""
     cells: list[ReviewCell] = []
     for design in document["designs"]:
         cells += [cell for cell in design["cells"] if cell["file"] and not cell["run"]]
     cells_by_job = {(folder / cell["file"], cell["seed"]): cell for cell in cells}
-    with closing(simulation_pool(_record_run, None).run(cells_by_job)) as finished_jobs:
+    with closing(simulation_pool(_record_run, None, workers).run(cells_by_job)) as finished_jobs:
         for job, run_folder in finished_jobs:
             if isinstance(run_folder, JobFailure):
                 raise RunError(f"cannot repeat {job[0]}: {run_folder.reason}")
@@ -125,12 +130,12 @@ def _key_of(job: CellJob) -> _CellKey:
 
 
 def _fill_cells(
-    jobs: Sequence[CellJob], dask: str | None, progress: Callable[[int, int], None]
+    jobs: Sequence[CellJob], dask: str | None, workers: int | None, progress: Callable[[int, int], None]
 ) -> dict[_CellKey, FilledCell]:
     """Return the result of each job that has finished, which is all of them unless Ctrl-C arrives."""
     finished: dict[_CellKey, FilledCell] = {}
     try:
-        with closing(simulation_pool(fill_cell, dask).run(jobs)) as finished_jobs:
+        with closing(simulation_pool(fill_cell, dask, workers).run(jobs)) as finished_jobs:
             for job, result in finished_jobs:
                 if isinstance(result, JobFailure):
                     finished[_key_of(job)] = FilledCell(unknown_cell(job, result.reason), is_error=True)

@@ -29,6 +29,7 @@ from chaosctl.node.pattern import Duration, OutageCommand, Pattern, Retry, Timeo
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.subjects import subject_of
 from chaosctl.runner.subjects.pattern import PatternSubject
+from chaosctl.support.text import safe_name
 
 Gaps = tuple[float, ...]
 """The seconds from the start of the fault to the first long time, and from each long time to the next."""
@@ -122,7 +123,7 @@ class LongTimes:
     def experiment_toml(self, gaps: Gaps) -> str:
         """Return the ordinary experiment file of a run with these gaps."""
         data = deepcopy(self.design.data)
-        data["name"] = f"{self.design.name}-{self.fault.name}"
+        data["name"] = safe_name(f"{self.design.name}-{self.fault.name}")
         data["duration"] = duration_text(self.duration_s(gaps))
         for name, real_s in self.long_options_s.items():
             data["system"].setdefault("options", {})[name] = duration_text(self.shortened_s(real_s, gaps))
