@@ -52,6 +52,11 @@ def set_first_service(data: TomlTable, service: str, catalogue: Catalogue) -> No
         options.setdefault(COMMITS_FIRST, service)
 
 
+def first_service_of(data: TomlTable) -> str:
+    """Return the service that `set_first_service` has left in a design, or "" if none commits first."""
+    return str(_options_in(data).get(COMMITS_FIRST, ""))
+
+
 def _options_in(data: object) -> Mapping[object, object]:
     system = dict(children(data)).get("system")
     return dict(children(dict(children(system)).get("options")))

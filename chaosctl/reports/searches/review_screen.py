@@ -10,6 +10,7 @@
   raft          ✓ 0.2–0.9 s   ✗ west 10 min    30 min
 """
 
+from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 
 from chaosctl.analysis.checks.evidence import count_text
@@ -69,6 +70,8 @@ def _notes(document: ReviewDocument, cells: Sequence[ReviewCell]) -> Iterator[tu
         yield "Times", "downtime of the worst region; per year: bad minutes of all users"
     if harmless:
         yield "Harmless", f"{join_names(harmless)}, for every design"
+    if first_commits := _first_commits(document):
+        yield "Orders", f"commit first {first_commits}"
     if lengths_s := [length for cell in cells if cell["is_projected"] for length in cell["simulated_s"]]:
         yield "Projected", f"from simulated faults of {long_time_text(min(lengths_s), max(lengths_s))}"
     overlap = long_time_text(document["two_faults_s"], document["two_faults_s"])
@@ -80,6 +83,15 @@ def _notes(document: ReviewDocument, cells: Sequence[ReviewCell]) -> Iterator[tu
             yield "Unknown" if cell in unknown[:1] else DETAIL, f"{_name(cell)}: {cell['why']}"
         if cell["operator_command"]:
             yield DETAIL, f"{_name(cell)}: An operator gave the command {cell['operator_command']}."
+
+
+def _first_commits(document: ReviewDocument) -> str:
+    """Return words such as "at stock in message and outbox", because that choice can decide the ranking."""
+    names_by_service = defaultdict(list)
+    for design in document["designs"]:
+        if design["commits_first"]:
+            names_by_service[design["commits_first"]].append(design["name"])
+    return ", and ".join(f"at {service} in {join_names(names)}" for service, names in names_by_service.items())
 
 
 def _commands(cells: Sequence[ReviewCell], *, show_all: bool) -> list[NextCommand]:

@@ -19,7 +19,8 @@ DOWNTIME = "downtime"
 LOST_WRITES = "lost-writes"
 UNKNOWN = "?"
 
-HARM_LABELS = {"in-doubt-time": "in doubt", "lock-hold-time": "rows locked", "convergence-time": "partial commit"}
+STORE_LABELS = {"in-doubt-time": "in doubt", "lock-hold-time": "rows locked", "convergence-time": "stale"}
+TRANSACTION_LABELS = {**STORE_LABELS, "convergence-time": "partial commit"}
 """Any other harm has the name of its metric."""
 
 
@@ -42,11 +43,12 @@ def _row(design: ReviewedDesign, cells: Sequence[ReviewCell], pages: Mapping[str
     downtime = MatrixLine("down", list(map(_downtime, cells)), _sum_text(year["bad_minutes"], unit_s=S_PER_MINUTE))
     losses = MatrixLine("writes lost", list(map(_lost_writes, cells)), _count_text(year["lost_writes"]))
     others = [MatrixLine("partly down", list(map(_partial_outage, cells)))]
+    labels = TRANSACTION_LABELS if design["has_transactions"] else STORE_LABELS
     for name in dict.fromkeys(harm["name"] for cell in cells for harm in cell["harms"]):
         if name not in (DOWNTIME, LOSS_TIME):
             times = [_lasting_harm(cell, name) for cell in cells]
             total = _sum_text(year["harms_s"].get(name), unit_s=1)
-            others.append(MatrixLine(HARM_LABELS.get(name, printable(name)), times, total))
+            others.append(MatrixLine(labels.get(name, printable(name)), times, total))
     others.append(MatrixLine("fails", list(map(_other_failures, cells))))
     return MatrixRow(
         printable(design["name"]),

@@ -24,8 +24,10 @@ from pathlib import Path
 
 from chaosctl.analysis.verdict.decide import exit_code_for
 from chaosctl.experiment.review import Design, Review
+from chaosctl.experiment.review_commit_order import first_service_of
 from chaosctl.recording.files.folder import SCHEMA_VERSION, create_run_folder, write_text
 from chaosctl.recording.files.verdict_document import Verdict
+from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.planning import load_plan
 from chaosctl.runner.run import run_in_simulation
 from chaosctl.search.pool import simulation_pool
@@ -166,6 +168,8 @@ def _row(
         "pattern": design.experiment.system.subject,
         "verdict": max((cell["verdict"] for cell in cells), key=VERDICTS_FROM_BEST.index),
         "operator_delay_s": design.operator_delay_s,
+        "has_transactions": catalogue().load_pattern(design.experiment.system.subject).vulnerable_step is not None,
+        "commits_first": first_service_of(design.data),
         "cells": cells,
         "year": year_of(review.faults, [[each.cell for each in of_seeds] for of_seeds in seeds_by_fault]),
     }

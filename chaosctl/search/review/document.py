@@ -95,6 +95,9 @@ class ReviewedDesign(TypedDict):
     verdict: CellVerdict
     """The worst of its cells. A design meets the budget if this is "pass"."""
     operator_delay_s: float | None
+    has_transactions: bool
+    commits_first: str
+    """The service that commits an order before the others, such as "stock". It is empty if there is none."""
     cells: list[ReviewCell]
     """One for each of the review's faults, in their order."""
     year: Year

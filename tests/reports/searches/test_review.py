@@ -66,7 +66,7 @@ def draw_review(seed, designs=DESIGNS, faults=FAULTS, kinds=KINDS_OF_CELL):
         verdict = max((cell["verdict"] for cell in cells), key=BEST_FIRST.index)
         year = {"bad_minutes": exactly(93.2), "lost_writes": exactly(21_345), "harms_s": {}}
         rows.append({"name": design, "verdict": verdict, "cells": cells, "year": year})
-        rows[-1] |= {"pattern": "raft", "operator_delay_s": None}
+        rows[-1] |= {"pattern": "raft", "operator_delay_s": None, "has_transactions": False, "commits_first": ""}
         texts.append([text for text, _verdict, _keys in drawn])
     column = {"kind": "crash", "per_year": 4, "duration_s": 1800, "is_harmless": False}
     document = {
@@ -215,6 +215,14 @@ def test_report_shows_the_newer_of_a_review_and_a_run_of_the_same_name(year, is_
     write({f"results/store/{year}-07-01T120000Z-0/{REVIEW_FILE}": json.dumps(draw_review(0)[0])})
 
     assert ("designs" in json.loads(stdout_of("report store --json"))) == is_review_newer
+
+
+def test_a_note_says_which_service_commits_first_in_which_designs():
+    document, _texts = draw_review(0)
+    document["designs"][1]["commits_first"] = "payment"
+
+    [note] = [note.text for note in review_screen(document).main_notes if "payment" in note.text]
+    assert [design for design in DESIGNS if design in note] == [DESIGNS[1]]
 
 
 def test_names_stay_text_in_every_format():
