@@ -50,7 +50,7 @@ def test_commands_print_their_golden_screens(case, monkeypatch):
     monkeypatch.setattr("chaosctl.cli.run.can_simulate_in_parallel", lambda _plans: False)  # Workers start slowly.
     monkeypatch.setattr("chaosctl.search.seed_job.simulation_pool", lambda *_arguments: InlinePool())
     monkeypatch.setattr("chaosctl.search.baselines.simulated.Pool", lambda *_arguments, **_options: InlinePool())
-    monkeypatch.setattr("chaosctl.search.review.simulation_pool", lambda work, _dask: InlinePool(work=work))
+    monkeypatch.setattr("chaosctl.search.review.simulation_pool", lambda work, *_arguments: InlinePool(work=work))
     path = HERE / f"{case}.txt"
     inputs, expected = path.read_text(encoding="utf-8").split(TERMINAL)
     _description, *names_and_texts = FILE_HEADING.split(inputs)
