@@ -42,9 +42,11 @@ def pytest_collect_file(file_path: Path, parent: pytest.Collector) -> "Experimen
     """Collect the TOML files that `chaosctl run FOLDER` would take for experiments."""
     if file_path.suffix != ".toml" or not parent.config.getoption("--chaos"):
         return None
-    from chaosctl.runner.find_experiments import may_be_experiment
+    from chaosctl.runner.find_experiments import is_review_file, may_be_experiment
 
-    return ExperimentFile.from_parent(parent, path=file_path) if may_be_experiment(file_path) else None
+    if not may_be_experiment(file_path) or is_review_file(file_path):
+        return None
+    return ExperimentFile.from_parent(parent, path=file_path)
 
 
 class NotAsExpected(Exception):

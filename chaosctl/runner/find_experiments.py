@@ -36,7 +36,7 @@ def expand_folders(names: Sequence[str], notify: Callable[[str], object], *, wit
         notify(escape_controls(f"{path}: skipped, because {why}."))
 
     def is_wanted(file: Path) -> bool:
-        if with_reviews or not _is_review(file):
+        if with_reviews or not is_review_file(file):
             return True
         skip(file, "it is a design review, which needs `chaosctl compare`")
         return False
@@ -95,7 +95,7 @@ def may_be_experiment(file: Path) -> bool:
     return bool(get_close_matches("system", map(str.lower, data), cutoff=0.8))  # "sytem", but not "build-system".
 
 
-def _is_review(file: Path) -> bool:
+def is_review_file(file: Path) -> bool:
     """Return whether every fault of a file has `per_year`. If only some do, the loader must report that."""
     try:
         faults = tomli.loads(file.read_text(encoding="utf-8-sig")).get("faults")

@@ -60,6 +60,7 @@ def test_each_seed_is_a_test_with_a_command_to_repeat_it(run_pytest, tmp_path):
         "fails.toml": FAILING_EXPERIMENT,
         "own.toml": OWN_NODE_EXPERIMENT,
         "pyproject.toml": "[project]\n",
+        "review.toml": 'faults = [{ name = "crash", kind = "crash", duration = "1h", per_year = 1 }]\n',
     }
     result = run_pytest(files, "--chaos", "--chaos-seeds", "2", "-rs", ".")
     assert "4 failed, 2 passed" in result.stdout  # own.toml fails too, because its program is missing.
