@@ -159,7 +159,8 @@ def _other_timers_s(subject: PatternSubject, fault: Fault) -> Iterator[float]:
     system, workload = subject.experiment.system, subject.experiment.workload
     for name in duration_options(subject.pattern.options) - timeouts.options.keys():
         yield from _numbers_in(system.options.get(name))
-    for name in duration_options(catalogue().workload_options(subject.workload_kind)):
+    workload_options = catalogue().workload_options(subject.workload_kind)
+    for name in duration_options(workload_options):  # type: ignore[arg-type]  # Every class is hashable.
         yield from _numbers_in(workload.options.get(name))
     yield workload.retries * (workload.timeout + workload.backoff)
 
