@@ -29,9 +29,11 @@ from chaosctl.support.units import END_OF_TIME
 
 def find_wrong_reservation(recording: Recording) -> CheckResult | None:
     """Find an audit during which a node had reserved more or less than its open Tries need."""
-    if not _do_events_match_rows(recording):
+    all_lists = events_of(recording, Frozen)
+    # A business that takes the money at Try never lists a reservation, and needs none.
+    if not any(frozen.accounts for frozen in all_lists) or not _do_events_match_rows(recording):
         return None
-    lists_by_node = group_by_node(events_of(recording, Frozen))
+    lists_by_node = group_by_node(all_lists)
     tries_by_node = _tries_by_node(recording)
     for audit in calls_of(recording, "audit"):
         if audit.result is None:
