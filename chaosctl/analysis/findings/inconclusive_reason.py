@@ -16,6 +16,8 @@ class CoverageGap(NamedTuple):
     """One sentence, which is the claim of the verdict."""
     advice: Advice | None = None
     detail: str = ""
+    depends_on_timing: bool = True
+    """Whether an idle machine might have closed the gap. It cannot fill an empty data directory, for example."""
 
     def as_reason(self) -> Reason:
         return Reason(self.reason, self.detail, self.advice.text if self.advice else "")

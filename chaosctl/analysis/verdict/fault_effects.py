@@ -123,7 +123,8 @@ def _missed_effect(recording: Recording, history: _FaultHistory, *, needs_disk_c
     if gap := _missed_damage(recording, history):
         return gap
     if why := _why_nothing_to_lose(recording, history):
-        return history.gap(f"could lose no data: {why}", "Let the program keep its files there, or remove `disk`")
+        gap = history.gap(f"could lose no data: {why}", "Let the program keep its files there, or remove `disk`")
+        return gap._replace(depends_on_timing=False)
     if history.had_effect:
         return None
     if isinstance(fault, Disk) and needs_disk_calls:
