@@ -30,6 +30,8 @@ PRINTED_BY = COMMAND_FILES | {
     "services/compose/services.py": "run validate sweep explore compare",
     "experiment/toml/diagnostics.py": "run validate sweep explore compare",
     "experiment/toml/overrides.py": "run validate sweep explore compare",
+    "experiment/review_commit_order.py": "compare",
+    "experiment/review.py": "validate compare",
     "experiment/maelstrom.py": "test",
     "experiment/nemeses.py": "test",
     "cli/baselines.py": "run",
