@@ -113,10 +113,12 @@ def write_out_data_hosts(system: TomlTable, pattern: Pattern, workload: str | No
     Of the nodes order, stock and payment, the first would otherwise be only the coordinator, and hold no orders.
     """
     data_roles = pattern.data_roles
+    if data_roles is None or data_roles.workload != workload:
+        return {}
     nodes = _node_names(system.get("nodes", DEFAULT_NODES))
     roles = system.get("roles", {})
-    if data_roles is None or data_roles.workload != workload or not nodes or not isinstance(roles, dict):
-        return {}
+    if not nodes or not isinstance(roles, dict):
+        return {}  # The model reports these mistakes.
     listed = {role: list(map(str, hosts)) for role, hosts in roles.items() if isinstance(hosts, list)}
     hosts = pattern.place(nodes, listed)[data_roles.host_role]
     lacking = [node for node in nodes if node in data_roles.names and node not in hosts]
