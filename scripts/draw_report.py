@@ -105,7 +105,7 @@ def report_of(experiment: str) -> tuple[RunResult, str]:
     with tempfile.TemporaryDirectory() as folder, contextlib.chdir(folder):
         run = run_in_simulation(plan, results)
         folder_of_run = find_runs([plan.experiment.name], results)[0]
-        prove_causes(plan, folder_of_run)
+        prove_causes(plan, folder_of_run, run.recording.faults)
         return run, page.render(read_run(folder_of_run))
 
 

@@ -80,9 +80,9 @@ def proven(tmp_path_factory):
     @cache
     def folder_of(experiment: str, *overrides: str):
         plan = plan_of(text_of(experiment), overrides=overrides)
-        folder = run_one(plan, tmp_path_factory.mktemp("proven"), simulate=True).folder
-        prove_causes(plan, folder)
-        return folder
+        run = run_one(plan, tmp_path_factory.mktemp("proven"), simulate=True)
+        prove_causes(plan, run.folder, run.recording.faults)
+        return run.folder
 
     return lambda experiment, *overrides: read_run(folder_of(experiment, *overrides))
 

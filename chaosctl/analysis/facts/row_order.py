@@ -12,8 +12,7 @@ import msgspec
 from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import RUNNER
 from chaosctl.recording.events import EventIndex
-from chaosctl.recording.files.log_files import StoredRows
-from chaosctl.recording.files.log_parts import Focus, rows_in_focus
+from chaosctl.recording.files.log_parts import Focus, StoredRows
 from chaosctl.recording.recording import Recording
 from chaosctl.recording.records import EventRow, MessageRow, Operation
 
@@ -44,7 +43,7 @@ def rows_by_time(recording: Recording, focus: Focus | None = None) -> Iterator[R
     if focus and isinstance(events, EventIndex):
         events = events.in_focus(focus)
     if focus and isinstance(recording.messages, StoredRows):
-        messages = rows_in_focus(recording.messages, focus)
+        messages = recording.messages(focus)
     return merge(recording.faults, recording.operations, events, messages, key=attrgetter("time"))
 
 

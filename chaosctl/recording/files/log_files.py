@@ -10,8 +10,6 @@ import gzip
 import zlib
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
-from dataclasses import dataclass
-from functools import cached_property
 from io import BytesIO
 from itertools import chain, islice
 from pathlib import Path
@@ -38,9 +36,6 @@ MAX_LINE_BYTES = 64 * MIB
 CHUNK_BYTES = MIB // 4
 LINES_PER_BATCH = 512
 
-MAX_KEPT_BYTES = MIB
-"""The rows of a file up to this size stay in memory. Compressed, these are about 50,000 messages, which take 25 MB."""
-
 INVALID_LINE = (msgspec.MsgspecError, UnicodeDecodeError, RecursionError)
 """What decoding a line may raise."""
 
@@ -58,27 +53,6 @@ def bytes_to_append(path: Path, lines: bytes) -> bytes:
     # A reader would reject lines that compress too well, so store those as they are.
     looks_like_bomb = len(lines) > MAX_EXPANSION * len(member)
     return gzip.compress(lines, zlib.Z_NO_COMPRESSION, mtime=0) if looks_like_bomb else member
-
-
-@dataclass(frozen=True)
-class StoredRows(Generic[Row]):
-    """The rows of a file. A short one is read once. A long one may not fit in memory, so each iteration reads it."""
-
-    path: Path
-    row_type: type[Row]
-
-    def __iter__(self) -> Iterator[Row]:
-        return read_rows(self.path, self.row_type) if self.kept is None else iter(self.kept)
-
-    @cached_property
-    def kept(self) -> list[Row] | None:
-        """All rows, or None if the file is long or damaged. Each reader then meets the damage at its place."""
-        with suppress(OSError, BadInput):
-            if self.path.stat().st_size <= MAX_KEPT_BYTES:
-                return list(read_rows(self.path, self.row_type))
-        return None
-
-    __call__ = __iter__  # `Recording.messages` is a function.
 
 
 class LineBatch(NamedTuple):

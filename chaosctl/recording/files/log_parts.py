@@ -1,13 +1,18 @@
-"""Reads only the parts of a log that lie near some times, because a diagram draws a few moments of a long run.
+"""Keeps a log in memory as compressed blocks, so that its file is read once however many readers it has.
 
-A log is in order of time. So the last row of a batch of lines tells whether the batch is wanted, and the lines of the
-other batches are never decoded.
+A diagram draws only a few moments of a long run. A log is in order of time, so the last row of a block tells whether
+the block is wanted, and the others are never unpacked.
 """
 
+import zlib
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from functools import cached_property
+from io import BytesIO
 from math import ceil
-from typing import NamedTuple, TypeVar
+from pathlib import Path
+from typing import Generic, NamedTuple
 
 import msgspec
 
@@ -16,13 +21,14 @@ from chaosctl.recording.files.log_files import (
     LINES_PER_BATCH,
     LineBatch,
     Row,
-    StoredRows,
     decode_batches,
     read_batches,
 )
 from chaosctl.recording.spans import Span, merge_spans
+from chaosctl.support.errors import BadInput
 
-Batch = TypeVar("Batch")
+BLOCK_COMPRESSION_LEVEL = 3
+"""Leaves about a tenth of a message log. The next level takes half as long again."""
 
 
 class Focus(NamedTuple):
@@ -32,28 +38,55 @@ class Focus(NamedTuple):
     margin: int = 0
 
 
-class _Timed(msgspec.Struct):
-    time: int
+class Block(NamedTuple):
+    """Up to LINES_PER_BATCH consecutive rows. `last_ns` is None if the last one is invalid."""
+
+    last_ns: int | None
+    compressed_rows: bytes
+    first_number: int = 0
+    """The number of its first line, if the rows are lines of a file."""
 
 
-def rows_in_focus(log: StoredRows[Row], focus: Focus) -> Iterator[Row]:
-    """Return at least the rows in focus, and the first and the last row. Raises BadInput if one is invalid."""
-    if log.kept is not None:
-        return iter(log.kept)
-    return decode_batches(log.path, log.row_type, batches_in_focus(read_batches(log.path), focus, _last_time_ns))
+@dataclass(frozen=True)
+class StoredRows(Generic[Row]):
+    """The rows of a log, whose file is read when they are first needed. As objects, they may not fit in memory."""
+
+    path: Path
+    row_type: type[Row]
+
+    def __call__(self, focus: Focus | None = None) -> Iterator[Row]:
+        """Yield all rows, or at least those in focus and the first and the last. Raises BadInput at any damage."""
+        return decode_batches(self.path, self.row_type, self._batches(focus))
+
+    def _batches(self, focus: Focus | None) -> Iterator[LineBatch]:
+        blocks, damage = self._content
+        for block in blocks_in_focus(blocks, focus) if focus else blocks:
+            yield LineBatch(block.first_number, BytesIO(zlib.decompress(block.compressed_rows)).readlines())
+        if damage:
+            raise damage
+
+    @cached_property
+    def _content(self) -> tuple[list[Block], BadInput | None]:
+        """The blocks, and the error that has ended them early. A reader that stops before it does not meet it."""
+        blocks = []
+        try:
+            for first_number, lines in read_batches(self.path):
+                compressed_rows = zlib.compress(b"".join(lines), BLOCK_COMPRESSION_LEVEL)
+                blocks.append(Block(_time_ns(lines[-1]), compressed_rows, first_number))
+        except BadInput as damage:
+            return blocks, damage
+        return blocks, None
 
 
-def batches_in_focus(
-    batches: Iterable[Batch], focus: Focus, last_time_ns: Callable[[Batch], int | None]
-) -> Iterator[Batch]:
-    """Yield the batches of LINES_PER_BATCH rows that are in focus or have no known time, and the first and the last."""
+def blocks_in_focus(blocks: Iterable[Block], focus: Focus) -> Iterator[Block]:
+    """Yield the blocks that are in focus or have no known time, and the first and the last."""
     upcoming = deque(merge_spans(focus.spans))
     margin = ceil(focus.margin / LINES_PER_BATCH)
-    undecided: deque[Batch] = deque(maxlen=margin + 1)
-    wanted_until = 0  # The number of a batch.
-    for number, batch in enumerate(batches):
-        undecided.append(batch)
-        last_ns = last_time_ns(batch)
+    undecided: deque[Block] = deque(maxlen=margin + 1)
+    wanted_until = 0  # The number of a block.
+    for number, block in enumerate(blocks):
+        undecided.append(block)
+        last_ns = block.last_ns
         if last_ns is None or (upcoming and upcoming[0][0] <= last_ns):
             wanted_until = number + margin
         while upcoming and last_ns is not None and upcoming[0][1] < last_ns:
@@ -64,9 +97,13 @@ def batches_in_focus(
     yield from undecided
 
 
-def _last_time_ns(batch: LineBatch) -> int | None:
-    """Return None for an invalid line. Its batch is then decoded, which reports it."""
+class _Timed(msgspec.Struct):
+    time: int
+
+
+def _time_ns(line: bytes) -> int | None:
+    """Return None for an invalid line. Its block is then decoded, which reports it."""
     try:
-        return msgspec.json.decode(batch.lines[-1], type=_Timed).time
+        return msgspec.json.decode(line, type=_Timed).time
     except INVALID_LINE:
         return None

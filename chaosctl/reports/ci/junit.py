@@ -38,12 +38,12 @@ COUNTER_BY_ELEMENT = {"testcase": "tests", "failure": "failures", "error": "erro
 """The elements that a suite counts, each with its attribute."""
 
 
-def render(runs: Iterable[StoredRun], errors: Mapping[str, str], searches: Iterable[Element] = ()) -> str:
+def render(runs: Iterable[StoredRun], errors: Mapping[str, str], suites: Iterable[Element] = ()) -> str:
     """Return one document for these runs, and for the experiments that gave none. `errors` says why, by experiment.
 
-    Untrusted text is escaped, including the control characters that XML forbids.
+    `suites` follow those of the runs. Untrusted text is escaped, including the control characters that XML forbids.
     """
-    return _document([*map(_suite_of, runs), *searches], errors)
+    return _document([*map(suite_of_run, runs), *suites], errors)
 
 
 def render_sweeps(sweeps: Mapping[str, tuple[SweepDocument, Screen]], errors: Mapping[str, str]) -> str:
@@ -74,7 +74,7 @@ def _document(results: Iterable[Element], errors: Mapping[str, str]) -> str:
     return '<?xml version="1.0" encoding="UTF-8"?>\n' + tostring(suites, encoding="unicode") + "\n"
 
 
-def _suite_of(run: StoredRun) -> Element:
+def suite_of_run(run: StoredRun) -> Element:
     # GitLab keeps only one of several test cases with the same names, which may be the one that passed.
     name = distinct_name(screen_of(run).headline.name, run.folder)
     suite = Element("testsuite", name=name, time=f"{run.recording.info.end_ns / NS_PER_S:.3f}")

@@ -19,8 +19,7 @@ from chaosctl.experiment.model import Experiment, Threshold
 from chaosctl.experiment.values import Range
 from chaosctl.faults.row import FaultRow
 from chaosctl.recording.files.digests import writing
-from chaosctl.recording.files.folder import CONTROLS_FILE, FAULTS_FILE, write_json
-from chaosctl.recording.files.log_files import read_rows
+from chaosctl.recording.files.folder import CONTROLS_FILE, write_json
 from chaosctl.recording.files.stored_run import read_results
 from chaosctl.recording.files.verdict_document import ControlRun, Verdict, VerdictDocument
 from chaosctl.recording.recording import Recording
@@ -35,16 +34,15 @@ MAX_FAULTS = 6
 """Each fault of the file costs one more simulation. A run with more faults is left to `chaosctl shrink`."""
 
 
-def prove_causes(plan: Plan, folder: Path) -> None:
+def prove_causes(plan: Plan, folder: Path, rows: list[FaultRow]) -> None:
     """Make the control runs of the simulation of `plan` that is recorded in `folder`, and save their results there.
 
-    Do nothing if the run has not failed, has no faults or too many, or is too long for the budget. After a
-    KeyboardInterrupt, nothing is saved.
+    `rows` are its faults. Do nothing if the run has not failed, has no faults or too many, or is too long for the
+    budget. After a KeyboardInterrupt, nothing is saved.
     """
     verdict, _metrics = read_results(folder)
     if verdict is None or verdict.verdict != Verdict.FAIL:
         return
-    rows = list(read_rows(folder / FAULTS_FILE, FaultRow))
     names = list(dict.fromkeys(row.name for row in rows if row.phase == "applied"))
     if not 0 < len(names) <= MAX_FAULTS:
         return

@@ -77,7 +77,7 @@ def save(result: ShrinkResult, results_folder: Path) -> ShrinkDocument:
         assert run.folder is not None, "a recorded run has a folder"
         if not run.interrupted:
             with suppress(KeyboardInterrupt):  # The run then has a report all the same, which names no cause.
-                prove_causes(plan, run.folder)
+                prove_causes(plan, run.folder, run.recording.faults)
         document["before"], document["after"] = result.sizes
         document["is_regression_test"] = result.is_regression_test
         document["run"] = str(run.folder)

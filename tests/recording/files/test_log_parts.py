@@ -1,5 +1,6 @@
 """A reader with a focus gets all rows that it has asked for, and is spared most others."""
 
+import gzip
 import random
 from bisect import bisect_left, bisect_right
 from itertools import accumulate
@@ -7,18 +8,12 @@ from itertools import accumulate
 import msgspec
 import pytest
 
-from chaosctl.recording.files import log_files
-from chaosctl.recording.files.log_files import LINES_PER_BATCH, StoredRows
-from chaosctl.recording.files.log_parts import Focus, rows_in_focus
+from chaosctl.recording.files.log_files import LINES_PER_BATCH
+from chaosctl.recording.files.log_parts import Focus, StoredRows
 from chaosctl.recording.records import MessageRow
 from chaosctl.support.errors import BadInput
 
 ROW_COUNT = 20 * LINES_PER_BATCH + 7
-
-
-@pytest.fixture(autouse=True)
-def long_logs(monkeypatch):
-    monkeypatch.setattr(log_files, "MAX_KEPT_BYTES", 0)
 
 
 def lines_at(times_ns):
@@ -43,7 +38,7 @@ def test_rows_in_focus_and_their_margins_are_never_missing(tmp_path):
         first = max(0, bisect_left(times_ns, start_ns) - margin)
         stop = min(ROW_COUNT, bisect_right(times_ns, end_ns) + margin)
 
-        found = [row.id for row in rows_in_focus(log, Focus([(start_ns, end_ns)], margin))]
+        found = [row.id for row in log(Focus([(start_ns, end_ns)], margin))]
 
         assert found == sorted(set(found))
         assert {0, *range(first, stop), ROW_COUNT - 1} <= set(found)
@@ -54,4 +49,15 @@ def test_invalid_row_in_focus_is_reported_with_its_line(tmp_path):
     lines = lines_at(range(ROW_COUNT))
     lines[5000] = b"nonsense\n"
     with pytest.raises(BadInput, match=r"rows\.jsonl:5001:"):
-        list(rows_in_focus(log_with(tmp_path, lines), Focus([(5000, 5000)])))
+        list(log_with(tmp_path, lines)(Focus([(5000, 5000)])))
+
+
+def test_every_reader_meets_the_damage_of_a_file_after_the_rows_before_it(tmp_path):
+    file = tmp_path / "rows.jsonl.gz"
+    file.write_bytes(gzip.compress(b"".join(lines_at(range(ROW_COUNT)))) + b"nonsense")
+    log = StoredRows(file, MessageRow)
+    for _ in range(2):
+        rows = log()
+        assert next(rows).id == 0
+        with pytest.raises(BadInput, match="invalid run file"):
+            list(rows)
