@@ -45,6 +45,8 @@ class StepLog(NamedTuple):
     parts: list[list[Step] | LogFold]
     outside: list[Step]
     """The requests and answers that fall into a fold, but belong to an operation that the reader can click."""
+    drawable: frozenset[int]
+    """The operations of which no row falls into a fold."""
 
 
 def log_of(recording: Recording, times_ns: Sequence[int], clickable: Sequence[Call]) -> StepLog:
@@ -57,7 +59,8 @@ def log_of(recording: Recording, times_ns: Sequence[int], clickable: Sequence[Ca
 
     inside = [part for part in parts if not isinstance(part, LogFold)]
     names = _lifeline_names(chain(outside, *inside), recording.info)
-    return StepLog(whole_diagram(recording, names, (), _caption(recording.info)), parts, outside)
+    drawable = frozenset(call.invoked.index for call in clickable) - {step.operation for step in outside}
+    return StepLog(whole_diagram(recording, names, (), _caption(recording.info)), parts, outside, drawable)
 
 
 def _choose_rows(recording: Recording, times_ns: Sequence[int]) -> list[list[Row] | LogFold]:

@@ -41,6 +41,8 @@ class Figure(NamedTuple):
     diagram: dict[str, Any]
     log: str = ""
     """JSON, compressed with gzip and encoded as Base64. It is empty if there is no log."""
+    drawable: frozenset[int] = frozenset()
+    """The requests whose messages are in the log, by `call.invoked.index`. Only they may invite a click."""
 
 
 class _PageLifeline(msgspec.Struct):
@@ -120,7 +122,7 @@ def figure_of_run(run: StoredRun, times_ns: Sequence[int], clickable: Sequence[C
         return Figure(msgspec.to_builtins(_page_diagram(diagram, rows, recording=None)))
     whole.command = transcript_command(run)
     packed = gzip.compress(msgspec.json.encode(whole), mtime=0)
-    return Figure(msgspec.to_builtins(first), base64.b64encode(packed).decode())
+    return Figure(msgspec.to_builtins(first), base64.b64encode(packed).decode(), log.drawable)
 
 
 def figure_of_request(flow: RequestFlow) -> Figure | None:
