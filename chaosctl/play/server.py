@@ -62,9 +62,7 @@ LOOPBACK = re.compile(r"(127\.0\.0\.1|localhost|\[::1\])(:\d+)?")
 
 FILES = {
     "": (Path(__file__).with_name("page.html"), "text/html"),
-    "page.js": (Path(__file__).with_name("page.js"), "text/javascript"),
-    "stage.js": (Path(__file__).with_name("stage.js"), "text/javascript"),
-    "data.js": (Path(__file__).with_name("data.js"), "text/javascript"),
+    **{script.name: (script, "text/javascript") for script in Path(__file__).parent.glob("*.js")},
     "play.css": (Path(__file__).with_name("play.css"), "text/css"),
     "report.css": (Path(html.__file__).with_name("templates") / "page.css", "text/css"),
 }

@@ -1,0 +1,35 @@
+// Draws how a game turns out: the verdict so far, and the result.
+"use strict";
+
+function hint() {
+  if (setup.challenge) return "";
+  if (setup.has_leader) return "Try this: crash the leader, or isolate it.";
+  return "Try this: isolate a node for a while, and watch whether its requests succeed.";
+}
+
+function drawForecast(line) {
+  line.className = frame.forecast?.verdict ?? "";
+  if (frame.forecast) {
+    const { verdict, answer } = frame.forecast;
+    add(line, "b", {}, `If you ${frame.faults.length ? "heal and " : ""}finish: ${verdict.toUpperCase()}. `);
+    add(line, "span", {}, answer);
+  } else if (frame.has_moves && setup.speeds.length) {
+    line.textContent = "Computing the verdict ...";
+  } else {
+    const when = setup.speeds.length ? "After each move, this line says" : "When you finish, chaosctl says";
+    line.textContent = `${hint()} ${when} whether the system's guarantees held. A game lasts at most ${setup.max_length_ns / 1e9} s on its clock.`;
+  }
+}
+
+function drawResult({ verdict, report, file, command, why_unknown }) {
+  $("result").hidden = false;
+  $("result").className = verdict;
+  $("result-verdict").textContent = verdict;
+  // The report of an unknown verdict gives advice about the file, so the player first gets only the reason.
+  $("result-why").textContent = why_unknown;
+  Object.assign($("full-report"), { hidden: false, open: !why_unknown });
+  $("report").textContent = report;
+  $("saved").hidden = !file;
+  $("command").textContent = command;
+  $("file").textContent = file;
+}
