@@ -6,12 +6,13 @@
     6 writes lost          |  | |     |       |   |
        downtime         ███ 0.18 s
 
-Coordinates are SVG units, as in plots.py. templates/plots.html.j2 draws them.
+An x is a percentage of the run, as in plots.py. templates/plots.html.j2 draws the tracks. Which label of a bar has room
+depends on the reader's screen and zoom, so templates/plots.js chooses it.
 """
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
-from itertools import pairwise
+from itertools import groupby, pairwise
 from typing import Literal, NamedTuple
 
 from chaosctl.analysis.facts.leadership import known_until_ns, terms_of
@@ -19,10 +20,11 @@ from chaosctl.analysis.facts.phases import FaultPeriod, Phases
 from chaosctl.analysis.findings.blame import blame_of, damage_seen_ns
 from chaosctl.faults.wording import NO_ROLES
 from chaosctl.recording.files.stored_run import StoredRun
+from chaosctl.recording.files.verdict_document import Damage
 from chaosctl.recording.recording import Recording
 from chaosctl.reports.details.anomalies import failed_checks, found_anomalies
 from chaosctl.reports.details.tables import overall_value
-from chaosctl.reports.html.plots import LABEL_WIDTH, RIGHT_MARGIN, WIDTH, Scale
+from chaosctl.reports.html.plots import Scale
 from chaosctl.reports.timeline.by_fault import FaultTimeline
 from chaosctl.reports.timeline.facts import roles_at
 from chaosctl.reports.timeline.outage_words import clients_text, outage_text
@@ -38,20 +40,18 @@ MAX_DAMAGE_TRACKS = 3
 MAX_FAULTS = 1000
 """Bounds the size of a page. Blamed faults are drawn beyond this limit."""
 
-MIN_BAR_WIDTH = 2.0  # Even an instant stays visible.
-CHAR_WIDTH = 5.6
-LABEL_PADDING = 4
+MAX_DAMAGE_BARS = 500
+"""Bounds the size of a track. Beyond this, close cases share a bar."""
 
 
 class TrackBar(NamedTuple):
-    """A span of time, or an instant. Its `label` is empty if there is no room for one."""
+    """A span of time, or an instant. It shows the first of its `labels` that has room."""
 
-    x: float
-    width: float
+    left: float
+    right: float
     tooltip: str
-    is_blamed: bool = False
-    label: str = ""
-    label_place: Literal["inside", "after", "before"] = "inside"
+    labels: Sequence[str]
+    is_blamed: bool
 
 
 class Track(NamedTuple):
@@ -62,10 +62,12 @@ class Track(NamedTuple):
     bars: list[TrackBar]
     is_of_lost_writes: bool = False
     """Such ticks may come before the fault that lost the writes, so the legend explains them."""
+    is_incomplete: bool = False
+    """Whether some cases have no tick, because a check keeps only a sample of many times."""
 
 
 class _Episode(NamedTuple):
-    """What a bar shows. It gets the first of its `labels` that has room."""
+    """What a bar shows. The first of its `labels` also goes into the tooltip."""
 
     start_ns: int
     end_ns: int
@@ -102,11 +104,11 @@ def _fault_tracks(run: StoredRun, fault_timeline: FaultTimeline | None, scale: S
         for step in fault_timeline.shown:
             end_ns = max(fault.end_ns for fault in step.faults)
             episode = _Episode(step.start_ns, end_ns, [step.action], step.is_blamed)
-            bars.append(_bar(episode, scale)._replace(label=step.cells.fault))
+            bars.append(_bar(episode, scale)._replace(labels=[step.cells.fault]))
         yield Track("steps", "faults", bars)
     else:
         for kind, episodes in by_kind.items():
-            yield Track("fault", printable(kind), _labelled_bars(episodes, scale))
+            yield Track("fault", printable(kind), _bars(episodes, scale))
 
 
 def _fault_episode(recording: Recording, fault: FaultPeriod, *, is_blamed: bool) -> _Episode:
@@ -140,9 +142,7 @@ def _leader_tracks(recording: Recording, scale: Scale) -> Iterator[Track]:
             else:
                 row.append(_Episode(start_ns, end_ns, [label]))
     for number, row in enumerate(rows):
-        # A name beside a short bar would seem to say that this node still leads there.
-        bars = [bar if bar.label_place == "inside" else bar._replace(label="") for bar in _labelled_bars(row, scale)]
-        yield Track("leader", "also leader" if number else "leader", bars)
+        yield Track("leader", "also leader" if number else "leader", _bars(row, scale))
 
 
 def _damage_tracks(run: StoredRun, scale: Scale) -> Iterator[Track]:
@@ -150,14 +150,31 @@ def _damage_tracks(run: StoredRun, scale: Scale) -> Iterator[Track]:
     for anomaly in found_anomalies(run)[:MAX_DAMAGE_TRACKS]:
         episodes = []
         if anomaly.damage and anomaly.damage.times_ns:
-            by_x = {round(scale.x(time_ns)): time_ns for time_ns in anomaly.damage.times_ns}
-            episodes = [_Episode(time_ns, time_ns) for time_ns in by_x.values()]
+            episodes = _damage_episodes(anomaly.damage, scale)
         elif (
             anomaly.check and (seen_ns := damage_seen_ns(failed_checks(run)[anomaly.check], run.recording)) is not None
         ):
             episodes = [_Episode(seen_ns, seen_ns, [f"detected at {time_text(seen_ns)}"])]
-        bars = _labelled_bars(episodes, scale)
-        yield Track("damage", printable(anomaly.text), bars, is_of_lost_writes=anomaly.counted_as == "lost-writes")
+        yield Track(
+            "damage",
+            printable(anomaly.text),
+            _bars(episodes, scale),
+            is_of_lost_writes=anomaly.counted_as == "lost-writes",
+            is_incomplete=anomaly.damage is not None and 1 < len(anomaly.damage.times_ns) < anomaly.damage.amount,
+        )
+
+
+def _damage_episodes(damage: Damage, scale: Scale) -> list[_Episode]:
+    """Return an instant for each case. If there are too many, return a span for those that lie close together."""
+    times_ns = sorted(damage.times_ns)
+    if len(times_ns) <= MAX_DAMAGE_BARS:
+        return [_Episode(time_ns, time_ns) for time_ns in times_ns]
+    episodes = []
+    for _, group in groupby(times_ns, key=lambda time_ns: time_ns * MAX_DAMAGE_BARS // scale.end_ns):
+        close_ns = list(group)
+        labels = ["several"] if len(close_ns) > 1 else []
+        episodes.append(_Episode(close_ns[0], close_ns[-1], labels))
+    return episodes
 
 
 def _outage_tracks(run: StoredRun, scale: Scale) -> Iterator[Track]:
@@ -172,55 +189,33 @@ def _outage_tracks(run: StoredRun, scale: Scale) -> Iterator[Track]:
             of_system.append(episode)
         else:
             of_some.append(episode._replace(labels=[f"{length} for the {clients_text(run.recording, listed)}", length]))
-    yield Track("outage", "downtime", _labelled_bars(of_system, scale))
-    yield Track("partial-outage", "down for some clients", _labelled_bars(of_some, scale))
+    yield Track("outage", "downtime", _bars(of_system, scale))
+    yield Track("partial-outage", "down for some clients", _bars(of_some, scale))
 
 
-# The layout.
+# The bars.
 
 
 def _bar(episode: _Episode, scale: Scale) -> TrackBar:
-    left, right = scale.x(episode.start_ns), scale.x(episode.end_ns)
     when = f"at {time_text(episode.start_ns)}"
     if not episode.is_end_known:
         when = f"from {time_text(episode.start_ns)} until the load ended"
     elif episode.end_ns > episode.start_ns:
         when = f"from {time_text(episode.start_ns)} to {time_text(episode.end_ns)}"
     tooltip = printable(", ".join([*episode.labels[:1], when]))
-    return TrackBar(left, round(max(MIN_BAR_WIDTH, right - left), 2), tooltip, episode.is_blamed)
+    labels = [printable(label) for label in episode.labels if label]
+    return TrackBar(scale.x(episode.start_ns), scale.x(episode.end_ns), tooltip, labels, episode.is_blamed)
 
 
-def _labelled_bars(episodes: Iterable[_Episode], scale: Scale) -> list[TrackBar]:
-    """Return the bars from left to right, with labels that cover neither another bar nor another label.
-
-    Episodes with the same times, such as the crashes of two nodes, share a bar.
-    """
-    by_span: dict[tuple[float, float], _Episode] = {}
+def _bars(episodes: Iterable[_Episode], scale: Scale) -> list[TrackBar]:
+    """Return the bars from left to right. Episodes with the same times, such as two nodes' crashes, share a bar."""
+    by_span: dict[tuple[int, int], _Episode] = {}
     for episode in sorted(episodes, key=lambda each: (each.start_ns, -each.end_ns)):
-        span = scale.x(episode.start_ns), scale.x(episode.end_ns)
+        span = episode.start_ns, episode.end_ns
         by_span[span] = _joined(by_span[span], episode) if span in by_span else episode
-
-    bars = [_bar(episode, scale) for episode in by_span.values()]
-    for number, episode in enumerate(by_span.values()):
-        next_x = bars[number + 1].x if number + 1 < len(bars) else WIDTH - RIGHT_MARGIN
-        # Before any other bar, a label would seem to belong to the bar on its left.
-        room_before = bars[0].x - LABEL_WIDTH if number == 0 else 0
-        bars[number] = _with_label(bars[number], episode.labels, room_before, next_x)
-    return bars
+    return [_bar(episode, scale) for episode in by_span.values()]
 
 
 def _joined(one: _Episode, other: _Episode) -> _Episode:
     labels = ["; ".join(dict.fromkeys(pair)) for pair in zip(one.labels, other.labels, strict=False)]
     return one._replace(labels=labels, is_blamed=one.is_blamed or other.is_blamed)
-
-
-def _with_label(bar: TrackBar, labels: Sequence[str], room_before: float, next_x: float) -> TrackBar:
-    for label in map(printable, labels):
-        needed = CHAR_WIDTH * len(label) + LABEL_PADDING
-        if needed <= min(bar.width, next_x - bar.x):
-            return bar._replace(label=label)
-        if needed <= next_x - bar.x - bar.width:
-            return bar._replace(label=label, label_place="after")
-        if needed <= room_before:
-            return bar._replace(label=label, label_place="before")
-    return bar

@@ -22,7 +22,7 @@ SCALE = Scale(END_MS * NS_PER_MS)
 
 
 def x_at(time_ms):
-    return pytest.approx(SCALE.x(time_ms * NS_PER_MS), abs=0.02)
+    return pytest.approx(SCALE.x(time_ms * NS_PER_MS), abs=0.002)
 
 
 @pytest.fixture
@@ -42,9 +42,9 @@ def test_a_split_brain_is_told_without_scrolling(open_page, simulated):
     for words in ("FAIL", "partition", "writes lost", "downtime", "availability", "also leader", "latency"):
         assert words in overview.text
 
-    partition = browser.find_element(By.CSS_SELECTOR, ".of-fault rect").rect
-    (track,) = (each for each in browser.find_elements(By.CLASS_NAME, "of-damage") if "lost" in each.text)
-    lost = track.find_elements(By.TAG_NAME, "rect")
+    partition = browser.find_element(By.CSS_SELECTOR, ".of-fault .bar").rect
+    (track,) = (each for each in browser.find_elements(By.CSS_SELECTOR, ".track.of-damage") if "lost" in each.text)
+    lost = track.find_elements(By.CLASS_NAME, "bar")
     assert partition["x"] <= lost[0].rect["x"] < lost[-1].rect["x"] <= partition["x"] + partition["width"]
 
 
@@ -71,8 +71,8 @@ def test_availability_drops_exactly_while_requests_fail(seed):
 def test_a_second_track_of_leaders_lasts_only_while_two_nodes_lead(store):
     builder = RunBuilder().event(0, "n1", "became_leader", term=1).event(2000, "n2", "became_leader", term=2)
     first, second = tracks_of(store(builder.event(3000, "n1", "killed", role="runner")), None, SCALE)
-    assert [(bar.label, bar.x) for bar in first.bars] == [("n1", x_at(0)), ("n2", x_at(3000))]
-    assert [(bar.label, bar.x, bar.x + bar.width) for bar in second.bars] == [("n2", x_at(2000), x_at(3000))]
+    assert [(*bar.labels, bar.left) for bar in first.bars] == [("n1", x_at(0)), ("n2", x_at(3000))]
+    assert [(*bar.labels, bar.left, bar.right) for bar in second.bars] == [("n2", x_at(2000), x_at(3000))]
 
 
 def test_a_shortened_log_keeps_the_rows_around_faults_and_evidence(store, monkeypatch):
@@ -96,7 +96,7 @@ def test_table_bar_and_timeline_give_an_outage_the_same_length(store, calls_ms):
         builder.call(at_ms, 5, "info" if 1000 <= at_ms < 3000 else "ok")
     run = store(builder, {"verdict": "pass"})
     length = next(row[-1] for row in screen_of(run).table.rows if row[0] == "downtime")
-    assert tracks_of(run, None, SCALE)[-1].bars[0].label == length
+    assert tracks_of(run, None, SCALE)[-1].bars[0].labels == [length]
     # The table also allows for a longer outage in a gap without requests, so only its upper bound may be higher.
     assert f" {length.partition('–')[0]}" in next(facts_about_clients(run)).text
 

@@ -75,7 +75,7 @@ def test_each_step_has_one_entry_and_only_the_blamed_one_is_open(store):
 
 
 def test_the_plot_names_each_step_and_marks_only_the_blamed_one(store):
-    labels = re.findall(r'<text class="slanted.*?>(.*?)</text>', page.render(store(plan(), blaming_the_restart())))
+    labels = re.findall(r'<span class="slanted">(.*?)</span>', page.render(store(plan(), blaming_the_restart())))
     assert len(labels) == 5
     assert [label for label in labels if "★" in label] == ["restart ★"]
 
