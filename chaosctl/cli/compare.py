@@ -37,9 +37,9 @@ from chaosctl.experiment.pattern_model import PatternExperiment
 from chaosctl.experiment.suggestions import unknown_name_text
 from chaosctl.experiment.toml.diagnostics import diagnostic_without_line
 from chaosctl.experiment.toml.docstrings import option_docstrings
-from chaosctl.recording.files.folder import write_search_document
+from chaosctl.recording.files.folder import write_json, write_search_document
 from chaosctl.recording.files.origin import Origin, write_origin
-from chaosctl.recording.files.search_documents import CompareDocument, label_text
+from chaosctl.recording.files.search_documents import FAILED_SEEDS_FILE, CompareDocument, label_text
 from chaosctl.reports.ci import github, markdown, tidy_csv
 from chaosctl.reports.screen.blocks import Screen
 from chaosctl.reports.screen.layout import headline_text, print_screen, screen_lines, screen_text
@@ -60,7 +60,7 @@ from chaosctl.search.compare import (
     simulate_job,
 )
 from chaosctl.search.compare.columns import ColumnSpec, list_columns
-from chaosctl.search.compare.document import as_document
+from chaosctl.search.compare.document import as_document, failed_seeds
 from chaosctl.search.compare.loading import load_with_equal_timers
 from chaosctl.search.compare.names import MAX_NAME_WIDTH, variant_names
 from chaosctl.search.compare.review_rows import load_rows
@@ -167,8 +167,7 @@ def compare(
     screen = compare_screen(document)
     document["headline"] = headline_text(screen.headline, UNICODE).plain
     document["answer"] = screen.answer
-    write_search_document(folder / "compare.json", document)
-    (folder / DETAILS_FILE).write_text(f"{screen_text(screen, is_whole=True)}\n\n{_details(document)}\n", "utf-8")
+    _save(comparison, document, screen, folder)
     write_origin(folder, Origin.of(first_file, overrides, *experiments[1:], runtime))
 
     if as_json:
@@ -297,6 +296,12 @@ def _explain_experiments(columns: Sequence[Column]) -> dict[str, str]:
 # Output.
 
 
+def _save(comparison: Comparison, document: CompareDocument, screen: Screen, folder: Path) -> None:
+    write_json(folder / FAILED_SEEDS_FILE, [failed_seeds(column) for column in comparison.columns])
+    write_search_document(folder / "compare.json", document)
+    (folder / DETAILS_FILE).write_text(f"{screen_text(screen, is_whole=True)}\n\n{_details(document)}\n", "utf-8")
+
+
 def _details(document: CompareDocument) -> str:
     meanings = [printable(f"{name}: {meaning}") for name, meaning in document.get("label_meanings", {}).items()]
     return "\n".join([*align_table(details_table(document)), "", *meanings]).rstrip()
@@ -338,5 +343,6 @@ def _write_html(comparison: Comparison, document: CompareDocument, folder: Path)
     from chaosctl.reports.html.search_page import write_run_page  # noqa: PLC0415 - slow to import.
 
     worst_runs = {} if comparison.is_interrupted else keep_worst_runs(comparison, folder)
-    pages_by_column = {column: write_run_page(run, folder) for column, run in worst_runs.items()}
-    write_page(folder / "compare.html", compare_page(document, pages_by_column))
+    for run in worst_runs.values():
+        write_run_page(run, folder)
+    write_page(folder / "compare.html", compare_page(document, folder))

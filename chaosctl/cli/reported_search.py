@@ -75,14 +75,14 @@ class ReportedSearch:
             print_screen(screen, standard_console(), is_whole=True)
 
     def write_page(self) -> Path:
-        """Write the page beside the document, and return its path. That of a comparison stays, with its links."""
+        """Write the page beside the document, and return its path."""
         page = self.file.with_suffix(".html")
         if self.search:
             write_text(page, search_page(self.search))
         elif self.review:
             write_text(page, review_page(self.review, self.file.parent))
-        elif page.is_symlink() or not page.is_file():
-            write_text(page, compare_page(self._comparison, {}))
+        else:
+            write_text(page, compare_page(self._comparison, self.file.parent))
         return page
 
     def junit_suite(self) -> Element:

@@ -5,7 +5,7 @@ from pathlib import Path
 
 from rich.console import Group
 
-from chaosctl.cli.output import print_data, print_json, save_search, stdout_symbols, write_page
+from chaosctl.cli.output import print_data, print_json, renew_index, save_search, stdout_symbols, write_page
 from chaosctl.recording.files.folder import safe_join
 from chaosctl.recording.files.origin import Origin
 from chaosctl.recording.files.search_documents import SweepDocument, VerifyDocument
@@ -41,9 +41,12 @@ def show_search(
         from chaosctl.reports.html.search_page import search_page  # noqa: PLC0415 - slow to import.
 
         page = search_page(search)
+    had_page = any(search.folder.glob(f"{command}*/{command}.html"))
     folder = save_search(results, document["experiment"], command, document, origin)
     if page:
         write_page(folder / f"{command}.html", page)
+    elif had_page:  # Saving has moved or removed it, and other pages still link to it.
+        renew_index(results)
     return screen
 
 

@@ -112,6 +112,14 @@ def experiment_argument(folder: Path) -> str | None:
     return None
 
 
+def file_argument(folder: Path) -> str | None:
+    """Like `experiment_argument`, but also for a file outside the checkout. Without an origin, return None."""
+    origin = read_origin(folder)
+    if origin is None:
+        return None
+    return experiment_argument(folder) or str(folder.parent.parent.resolve().parent / origin.file)
+
+
 def newest_of_each_origin(runs: Sequence[Path]) -> list[Path]:
     """Return the runs that no newer one has replaced. `runs` and the result have the oldest first."""
     newest: dict[Origin, Path] = {}

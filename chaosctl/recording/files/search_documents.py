@@ -272,6 +272,12 @@ class SeedWithReason(TypedDict):
     """What `why` has found, without the name of its check, its detail and its advice."""
 
 
+SeedsByVerdict = dict[str, list[SeedWithReason]]
+
+FAILED_SEEDS_FILE = "failed-seeds.json"
+"""Beside compare.json: a `SeedsByVerdict` for each column, without the seeds that passed. A comparison may lack it."""
+
+
 class Series(TypedDict):
     """One quantity of a variant over time, as the mean of all seeds."""
 

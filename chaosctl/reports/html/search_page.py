@@ -1,23 +1,25 @@
 """The HTML page of `sweep`, `explore`, `verify` and a design review: the screen, its details, and links to runs."""
 
-import os
-from dataclasses import dataclass
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
 from pathlib import Path
-from urllib.parse import quote
 
 import msgspec
 
 from chaosctl.recording.files.folder import HTML_REPORT_FILE, safe_join, write_text
+from chaosctl.recording.files.search_documents import SweepDocument
 from chaosctl.recording.files.stored_run import read_run
+from chaosctl.reports.html.navigation import is_current, relative_link
 from chaosctl.reports.html.page import render, render_template
 from chaosctl.reports.html.stamps import stamp_of, stamp_of_run, stamped
+from chaosctl.reports.screen.blocks import NoteLine
+from chaosctl.reports.searches.failed_seeds import seed_of, seeds_of_sweep
 from chaosctl.reports.searches.finished_search import FinishedSearch
 from chaosctl.reports.searches.review_screen import review_screen
+from chaosctl.reports.searches.search_screen import counted
+from chaosctl.reports.searches.sweep_screen import notes_on_groups, threshold_line
 from chaosctl.search.review.document import ReviewDocument
-
-WORST_RUN_NOTE = (
-    "The worst run is the first that failed, or else an unknown one, or else that with the longest downtime."
-)
+from chaosctl.support.text import printable
 
 
 @dataclass(frozen=True)
@@ -31,9 +33,21 @@ class RunLink:
 def search_page(search: FinishedSearch) -> str:
     """Return the page, for a folder beside the runs. Also write a page for each of its runs that still exists."""
     screen, whole = search.screen(), search.screen(show_all=True)
-    links = [write_run_page(run, search.folder / "search") for run in search.kept_runs()]
-    title = f"{screen.headline.label}: {screen.headline.name}"
-    html = render_template("search.html.j2", title=title, screen=screen, whole=whole, links=links)
+    links = {run: write_run_page(run, search.folder / "search") for run in search.kept_runs()}
+    failed_seeds, told = [], list(screen.notes)
+    document = search.runs_document
+    if document and not document["swarm"]:  # A seed alone does not repeat a run of `explore`.
+        failed_seeds = list(seeds_of_sweep(document, search.folder))
+        told += notes_on_groups(document)
+    html = render_template(
+        "search.html.j2",
+        title=f"{screen.headline.label}: {screen.headline.name}",
+        screen=replace(screen, commands=screen.commands[:-1]),  # The last one prints what this page shows.
+        failed_seeds=failed_seeds,
+        links=links,
+        notes=[*(note for note in whole.notes if note not in told), *(_whole_lists(document) if document else ())],
+        table=whole.table if whole.table != screen.table else None,
+    )
     return stamped(html, stamp_of_search(search))
 
 
@@ -53,8 +67,18 @@ def stamp_of_search(search: FinishedSearch) -> str:
 
 
 def write_run_page(run_folder: Path, linked_from: Path) -> RunLink:
-    """Write a run's page into its folder. Return a link that is relative to the folder `linked_from`."""
-    run = read_run(run_folder)
-    write_text(run_folder / HTML_REPORT_FILE, render(run))
-    href = quote(os.path.relpath(run_folder / HTML_REPORT_FILE, linked_from).replace(os.sep, "/"))
-    return RunLink(f"seed {run.metadata['seed']}", href)
+    """Write a run's page into its folder, unless it is up to date. Return a link from the folder `linked_from`."""
+    file = run_folder / HTML_REPORT_FILE
+    if not is_current(file, stamp_of_run(run_folder)):
+        write_text(file, render(read_run(run_folder)))
+    return RunLink(f"seed {seed_of(run_folder)}", relative_link(file, linked_from))
+
+
+def _whole_lists(document: SweepDocument) -> Iterator[NoteLine]:
+    """Yield the lists that the first screen may end with "and 3 more"."""
+    failed = [f"{name} in {counted(count, 'run')}" for name, count in document["failed_checks"].items()]
+    untried = [threshold_line(document, each).name for each in document["thresholds"] if not each["is_tried"]]
+    untried += [name for name in document["untried"] if name not in document["faults"]]
+    for label, names in (("Violated", failed), ("Passed", document["passed_checks"]), ("Not tried", untried)):
+        if names:
+            yield NoteLine(label, ", ".join(map(printable, names)))

@@ -10,6 +10,9 @@ from pathlib import Path
 from chaosctl.recording.files.digests import changed_files, read_digests
 from chaosctl.recording.files.folder import read_log_tail
 
+INDEX_STAMP = "<!-- index of results -->"
+"""Tells our index.html from any other file of that name."""
+
 
 def stamp_of(*content: object) -> str:
     """Return the last line of a page that shows this content."""

@@ -15,6 +15,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from itertools import chain, product
+from typing import NamedTuple
 
 from chaosctl.analysis.checks import DURABILITY
 from chaosctl.analysis.checks.evidence import count_text
@@ -412,16 +413,32 @@ def details_table(document: CompareDocument) -> list[list[str]]:
     for name, column in zip(names, document["columns"], strict=True):
         for check, count in column["violated"].items():
             table.append([printable(f"{name} failed {check}"), count_text(count, "seed"), "", "", "", ""])
+    for row in detailed_rows(document):
+        table.append([row_label(row), "", "", "", "", ""])
+        table += [[f"  {name}", *detail_cells(row, column, document)] for column, name in enumerate(names)]
+    return table
+
+
+def detailed_rows(document: CompareDocument) -> Iterator[ComparedMetric]:
+    """Yield each metric of the whole run, and the phases and slices of those that matter most."""
     for row in document["metrics"]:
         is_usual = not row["slice"] and row["phase"] == ALL
         is_asked_for = row["metric"] in ("availability", "downtime", *document["named_metrics"])
         if is_usual or (is_asked_for and is_shown_on_request(row)):
-            table.append([row_label(row), "", "", "", "", ""])
-            table += [[f"  {name}", *_detail_cells(row, column, document)] for column, name in enumerate(names)]
-    return table
+            yield row
 
 
-def _detail_cells(row: ComparedMetric, column: int, document: CompareDocument) -> list[str]:
+class DetailCells(NamedTuple):
+    """One metric of one variant. All but the median may be empty."""
+
+    median: str
+    spread: str
+    change: str
+    interval: str
+    rating: str
+
+
+def detail_cells(row: ComparedMetric, column: int, document: CompareDocument) -> DetailCells:
     value, unit = row["values"][column], row["unit"]
     spread = change = interval = rating = ""
     if value and (low := value_text(value["min"], unit)) != (high := value_text(value["max"], unit)):
@@ -429,7 +446,7 @@ def _detail_cells(row: ComparedMetric, column: int, document: CompareDocument) -
     if value and value.get("difference"):
         change, rating = _signed(value["difference"], unit), value["rating"]
         interval = " to ".join(_signed(end, unit) for end in value["interval"] or ())
-    return [cell_text(row, column, document["seeds"]), spread, change, interval, rating]
+    return DetailCells(cell_text(row, column, document["seeds"]), spread, change, interval, rating)
 
 
 def _signed(difference: float, unit: str) -> str:

@@ -4,6 +4,7 @@ from pathlib import Path
 from typing import NamedTuple, cast
 
 from chaosctl.recording.files.folder import read_json, validate_json
+from chaosctl.recording.files.origin import file_argument, read_origin
 from chaosctl.recording.files.run_lookup import runs_of
 from chaosctl.recording.files.search_documents import SweepDocument, VerifyDocument
 from chaosctl.recording.files.stored_run import StoredRun
@@ -11,6 +12,7 @@ from chaosctl.reports.screen.blocks import Screen
 from chaosctl.reports.searches.explore_screen import explore_screen, found_run
 from chaosctl.reports.searches.sweep_screen import sweep_screen
 from chaosctl.reports.searches.verify_screen import proving_run, verify_screen
+from chaosctl.support.text import path_argument
 
 
 class FinishedSearch(NamedTuple):
@@ -24,7 +26,11 @@ class FinishedSearch(NamedTuple):
         """Return the search in RESULTS/EXPERIMENT/COMMAND/COMMAND.json. Raises BadInput if it is damaged."""
         if file.stem == "verify":
             return cls(validate_json(file, read_json(file), VerifyDocument), file.parent.parent)
-        return cls(validate_json(file, read_json(file), SweepDocument), file.parent.parent)
+        document = validate_json(file, read_json(file), SweepDocument)
+        if "arguments" not in document and (origin := read_origin(file.parent)):  # The first format lacks them.
+            settings = [word for override in origin.overrides for word in ("--set", override)]
+            document["arguments"] = [*settings, path_argument(file_argument(file.parent) or origin.file)]
+        return cls(document, file.parent.parent)
 
     def screen(self, *, show_all: bool = False) -> Screen:
         if verification := self._verification:
@@ -49,6 +55,11 @@ class FinishedSearch(NamedTuple):
         paths += [group["run"] for group in sweep["groups"]] if sweep else []
         names = {Path(path).name for path in paths}
         return [run for run in runs_of(self.folder) if run.name in names]
+
+    @property
+    def runs_document(self) -> SweepDocument | None:
+        """The document of a `sweep` or an `explore`, or None for `verify`."""
+        return None if self._verification else self._sweep
 
     @property
     def _verification(self) -> VerifyDocument | None:

@@ -82,7 +82,7 @@ def sweep_screen(document: SweepDocument, folder: Path, *, show_all: bool = Fals
 def trouble_answer(document: SweepDocument, folder: Path) -> str:
     """Return what has kept a search from passing, the gravest first, or "" if nothing has."""
     total = _runs_text(document, document["seeds"])
-    if errors := _errors(document):
+    if errors := error_groups(document):
         return f"{_count(errors):,} of {total} ended with an error. {_example(errors[0])}"
     if document["failed"]:
         return _failed_answer(document, folder, f"{document['failed']:,} of {total} failed")
@@ -288,10 +288,7 @@ def notes_on_runs(document: SweepDocument, *, show_all: bool) -> Iterator[NoteLi
     yield from (NoteLine("Note", printable(text)) for text in document["notes"])
     if not show_all:
         return
-    groups = (("Failed", document["groups"]), ("Error", _errors(document)), ("Unknown", document["unknown"]))
-    for label, of_label in groups:
-        for group in of_label:
-            yield NoteLine(label, printable(_group_text(group), limit=2000))
+    yield from notes_on_groups(document)
     for threshold in document["thresholds"]:
         if threshold["seed"] is not None:
             yield NoteLine("Worst", f"seed {threshold['seed']} for {threshold_line(document, threshold).name}")
@@ -302,16 +299,24 @@ def notes_on_runs(document: SweepDocument, *, show_all: bool) -> Iterator[NoteLi
     yield NoteLine("Work", f"{work}, with {resumed} and {counted(document['leader_changes'], 'leader change')}.")
 
 
+def notes_on_groups(document: SweepDocument) -> Iterator[NoteLine]:
+    """Yield a note for each group of runs that did not pass."""
+    groups = (("Failed", document["groups"]), ("Error", error_groups(document)), ("Unknown", document["unknown"]))
+    for label, of_label in groups:
+        for group in of_label:
+            yield NoteLine(label, _group_text(group))
+
+
 def _group_text(group: SeedGroup) -> str:
     """Return the seeds of a group, and the reason of the first. The others have its cause, but not its numbers."""
     seeds = [str(seed) for seed in group["seeds"]]
     first = f'"{group["fault"]}"' if group["fault"] else f"seed {seeds[0]}"
-    example = f"With {first}: {group['why']} {group['run']}"
+    example = printable(f"With {first}: {group['why']} {group['run']}", limit=2000)
     if group["count"] == 1:
         return example
     if group["fault"]:
         return f"{group['count']:,} runs. {example}"
-    return f"Seeds {listed(seeds)}. {example}"
+    return f"Seeds {', '.join(seeds)}. {example}"
 
 
 def _notes_on_seeds(document: SweepDocument) -> Iterator[NoteLine]:
@@ -326,7 +331,7 @@ def _notes_on_seeds(document: SweepDocument) -> Iterator[NoteLine]:
 
 def worst_command(document: SweepDocument) -> Iterator[NextCommand]:
     """Yield the command for the seed that the answer tells, or else for the worst one."""
-    group = next(iter(_errors(document) or document["groups"] or document["unknown"]), document["worst"])
+    group = next(iter(error_groups(document) or document["groups"] or document["unknown"]), document["worst"])
     if group is None:
         return
     label = "Worst" if group is document["worst"] else "Repeat"
@@ -339,7 +344,8 @@ def worst_command(document: SweepDocument) -> Iterator[NextCommand]:
         yield NextCommand(f"Seed {group['seeds'][0]}", printable(f"chaosctl report {shell_argument(group['run'])}"))
 
 
-def _errors(document: SweepDocument) -> list[SeedGroup]:
+def error_groups(document: SweepDocument) -> list[SeedGroup]:
+    """Return the seeds that a run error has ended, and then each one that crashed its worker."""
     died = document["died"].items()
     deaths = [
         SeedGroup(count=1, why=why, claim=why, cause="", seeds=[int(seed)], fault="", run="") for seed, why in died

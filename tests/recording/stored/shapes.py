@@ -37,6 +37,7 @@ from chaosctl.recording.files.run_lookup import CommandRuns
 from chaosctl.recording.files.search_documents import (
     BaselineComparison,
     CompareDocument,
+    SeedsByVerdict,
     Step,
     SweepDocument,
     VerifyDocument,
@@ -72,6 +73,7 @@ DOCUMENTS = {
     "sweep.json: metrics": MetricSpread,
     "verify.json": VerifyDocument,
     "compare.json": CompareDocument,
+    "failed-seeds.json": list[SeedsByVerdict],
     "review.json": ReviewDocument,
     "search.json": Search,
     "explore.json": ApplicationExploration,

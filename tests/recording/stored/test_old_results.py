@@ -8,7 +8,6 @@ import csv
 import gzip
 import json
 import re
-import tarfile
 from pathlib import Path
 
 import pytest
@@ -24,6 +23,7 @@ from chaosctl.recording.migration import FORMAT_VERSION
 from chaosctl.support.errors import BadInput, ExitCode
 from tests.cli.commands import stdout_of
 from tests.logs import renew_digests
+from tests.recording.stored.archives import unpack
 
 pytestmark = pytest.mark.thorough
 
@@ -48,11 +48,6 @@ def stored_files():
     """Return the content of all files but the pages and the cache that `report --html` adds."""
     files = [file for file in RESULTS.rglob("*") if file.is_file()]
     return {file: file.read_bytes() for file in files if file.suffix != ".html" and file.name != "index-entry.json"}
-
-
-def unpack(version):
-    with tarfile.open(Path(__file__).with_name(f"format-{version}.tar.xz")) as archive:
-        archive.extractall(filter="data")
 
 
 @pytest.fixture(autouse=True)

@@ -62,7 +62,7 @@ def test_comparison_has_table_and_plots(open_page_of):
 def test_sixteen_variants_fit_1280_pixels(browser, tmp_path):
     comparison = comparison_of(*([make_result(0, throughput__all=100_000 + number)] for number in range(16)))
     file = tmp_path / "compare.html"
-    file.write_text(compare_page(as_document(comparison), {}), encoding="utf-8")
+    file.write_text(compare_page(as_document(comparison), tmp_path), encoding="utf-8")
     browser.get(file.as_uri())
     assert browser.execute_script(CUT_OFF) == []
     cells = browser.find_elements(By.CSS_SELECTOR, ".screen .numbers tbody td")

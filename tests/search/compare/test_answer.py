@@ -50,9 +50,9 @@ def test_the_answer_is_the_most_important_difference_even_with_one_seed(first):
     assert told(column_of(1, **good), column_of(1, **bad))[0] == (names[0], 1, 0)
 
 
-def test_the_page_has_the_answer_of_the_screen():
+def test_the_page_has_the_answer_of_the_screen(tmp_path):
     document = as_document(comparison_of(column_of(1, lost_writes__all=0), column_of(1, lost_writes__all=46)))
-    assert compare_screen(document).answer in compare_page(document, {}).partition("<table")[0]
+    assert compare_screen(document).answer in compare_page(document, tmp_path).partition("<table")[0]
 
 
 def test_too_few_seeds_are_a_note_with_a_number_that_suffices():
@@ -170,23 +170,23 @@ def test_many_or_long_variants_fit_a_terminal_in_one_table(count, length):
 @pytest.mark.rows(quick=1)
 @pytest.mark.parametrize("seeds", [4, 20])
 @pytest.mark.parametrize("is_worse_first", [False, True])
-def test_only_a_difference_beyond_the_tolerance_is_rated(seeds, is_worse_first):
+def test_only_a_difference_beyond_the_tolerance_is_rated(seeds, is_worse_first, tmp_path):
     good = column_of(seeds, latency_p50__faults=180, downtime__all=0.13)
     bad = column_of(seeds, latency_p50__faults=182, downtime__all=5.04)
     document = as_document(comparison_of(bad, good) if is_worse_first else comparison_of(good, bad))
     ratings = {metric["metric"]: metric["values"][1]["rating"] for metric in document["metrics"]}
     assert ratings == {"latency-p50": "", "downtime": "better" if is_worse_first else "worse"}
-    assert re.findall("<td>(better|worse)</td>", compare_page(document, {})) == [ratings["downtime"]]
+    assert re.findall(">(better|worse)</strong>", compare_page(document, tmp_path)) == [ratings["downtime"]]
 
 
 @pytest.mark.parametrize(
     ("rates", "is_logarithmic"), [((10, 20, 30), False), ((0, 50, 100), False), ((1, 10, 100), True)]
 )
-def test_a_chart_has_a_log_scale_only_for_values_that_span_a_factor_of_ten(rates, is_logarithmic):
+def test_a_chart_has_a_log_scale_only_for_values_that_span_a_factor_of_ten(rates, is_logarithmic, tmp_path):
     comparison = comparison_of(*(column_of(throughput__all=rate) for rate in rates))
     for column, rate in zip(comparison.columns, rates, strict=True):
         column.label = label(str(rate), key="rate")
-    page = compare_page(as_document(comparison), {})
+    page = compare_page(as_document(comparison), tmp_path)
     left, middle, right = map(float, re.findall(r'<circle cx="([\d.]+)"', page))
     assert middle == pytest.approx((left + right) / 2)
     assert ("rate (log scale)" in page) == is_logarithmic

@@ -204,13 +204,13 @@ def test_worker_crash_is_reported():
     assert "no memory left" in compare_screen(as_document(comparison)).answer
 
 
-def test_labels_are_escaped():
+def test_labels_are_escaped(tmp_path):
     document = as_document(comparison_of([make_result(0, downtime__all=0.5)], [make_result(0, downtime__all=1.0)]))
     document["columns"][1]["label"] = label("a|<b>*\x1b")
     text = markdown.table(details_table(document)) + markdown.screen_markdown(compare_screen(document))
     assert text.count(r"a\|\<b\>\*") == 2, "in the table and in the answer"
     assert "\x1b" not in text
-    assert "|<b>" not in compare_page(document, {})
+    assert "|<b>" not in compare_page(document, tmp_path)
 
 
 @pytest.mark.thorough
