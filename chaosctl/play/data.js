@@ -83,8 +83,10 @@ function drawLog(parent, name, logs) {
   const cells = logs.flatMap(([, item]) => item.cells), longest = Math.max(...logs.map(([, item]) => item.count));
   const first = Math.max(cells.length ? Math.min(...cells.map((cell) => cell.key)) : 1, ...cells.map((cell) => cell.key - LOG_COLUMNS + 1));
   const indexes = Array.from({ length: LOG_COLUMNS }, (_, column) => first + column);
-  const key = add(add(parent, "h2", {}, name), "small");
-  if (cells.some((cell) => cell.is_committed)) add(key, "span", {}, " filled: committed");
+  const legend = [];
+  if (cells.some((cell) => cell.is_committed)) legend.push("filled: committed");
+  if (cells.some((cell) => cell.term)) legend.push("colour: term");
+  add(add(parent, "h2", {}, name), "small", {}, legend.join(", "));
   const table = add(parent, "table"), head = add(table, "tr");
   for (const index of ["", ...indexes, ""]) add(head, "th", {}, index);
   for (const [node, item] of logs) {

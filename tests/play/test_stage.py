@@ -1,4 +1,4 @@
-"""The geometry of the page: the sides of a partition stand apart, and no label covers a node."""
+"""The picture of the cluster: the sides of a partition stand apart, no label covers a node, and keys reach it all."""
 
 from itertools import combinations
 from math import dist
@@ -6,6 +6,8 @@ from random import Random
 
 import pytest
 
+from chaosctl.support.units import NS_PER_MS
+from tests.legibility import screen
 from tests.play.player import Page, playing, wait_for
 
 pytestmark = [pytest.mark.processes, pytest.mark.thorough]
@@ -24,13 +26,14 @@ drawFlights();
 const boxOf = (element) => ["left", "top", "right", "bottom"].map((edge) => element.getBoundingClientRect()[edge]);
 return {
   nodes: Object.fromEntries(names.map((name) => [name, boxOf(places.get(name).node.querySelector(".body"))])),
-  cards: [...document.querySelectorAll("#clients, .node:not([hidden]) .card")].map(boxOf),
+  cards: [...document.querySelectorAll(".card:not([hidden])")].map(boxOf),
   labels: [...document.querySelectorAll("#labels text")].map(boxOf),
   stage: boxOf(document.getElementById("stage")),
 };
 """
 """A script that draws a made-up picture, and returns the boxes of what is on the stage."""
 
+TAB, ENTER = "\ue004", "\ue007"  # WebDriver's keys.
 TYPES = ("vote", "append_entries", "request_pre_vote_reply", "a_message_with_a_very_long_name")
 
 
@@ -61,8 +64,10 @@ def draw_picture(random, names):
     return sides, cuts, flights
 
 
-def test_sides_stand_apart_and_nothing_covers_a_node(browser):
-    with playing("raft", "--set", "system.nodes=7") as player:
+@pytest.mark.rows(ci=1)
+@pytest.mark.parametrize("width", [390, 640, 1280])
+def test_sides_stand_apart_and_nothing_covers_a_node(width, browser):
+    with screen(browser, width), playing("raft", "--set", "system.nodes=7") as player:
         Page(browser, player)
         for seed in range(90):
             names = [f"n{number + 1}" for number in range((3, 5, 7)[seed % 3])]
@@ -100,4 +105,50 @@ def test_a_split_moves_the_sides_apart_and_healing_brings_them_back(browser):
         wait_for(lambda: not page.texts("#sides rect"))
         after = wait_for(lambda: browser.execute_script(script))
         assert sorted(range(5), key=lambda node: after[node][:2]) == sorted(range(5), key=lambda node: before[node][:2])
+    browser.get("about:blank")
+
+
+def times_of(player, message_type):
+    """Return when the messages of this type are sent. A picture also has those of the near future."""
+    return [sent_ns for _, _, _, kind, sent_ns, *_ in player.picture()["flights"] if kind == message_type]
+
+
+def press(browser, key):
+    browser.switch_to.active_element.send_keys(key)
+
+
+def tab_to(browser, selector):
+    """Press Tab until such an element has the focus, and return it."""
+
+    def press_and_look():
+        press(browser, TAB)
+        return browser.find_elements("css selector", f"{selector}:focus-visible")
+
+    return wait_for(press_and_look)[0]
+
+
+def test_keys_choose_a_node_and_open_a_message_which_keeps_the_focus_when_it_arrives(browser):
+    with playing("paxos") as player:
+        page = Page(browser, player)
+        page.toggle_time()
+        player.post("time", action="speed", value=0.2)
+        node = tab_to(browser, '.node[data-node="n1"]')
+        for key, is_chosen in [(" ", "true"), (ENTER, "false")]:
+            press(browser, key)
+            assert node.get_attribute("aria-pressed") == is_chosen
+        assert player.frame()["is_paused"], "the space bar has acted only on the node"
+
+        assert not player.post("move", action="send", nodes=["n1"], name="propose", value=7)
+        sent_ns = wait_for(lambda: times_of(player, "prepare"))[0]
+        page.run_until(lambda: player.frame()["now_ns"] > sent_ns + NS_PER_MS)
+        player.post("time", action="stop", value=(sent_ns + NS_PER_MS) / 1e9)
+        page.wait_for_text("#clock", f"{(sent_ns + NS_PER_MS) / 1e9:.3f}")
+        page.wait_for_text("#labels text", "prepare")
+        assert browser.switch_to.active_element == node
+        message = tab_to(browser, '.flight[data-type="prepare"]')
+
+        page.run_until(lambda: "prepare (arrived)" in page.texts("#labels text"))
+        assert browser.switch_to.active_element == message
+        press(browser, ENTER)
+        page.wait_for_text("#message-title", "prepare, from n1")
     browser.get("about:blank")
