@@ -18,7 +18,8 @@ messages. From those rows we compute the *picture* that the page in the browser 
     results.py      the verdict so far, what clients were told, and the results without and with a remedy
     rationing.py    how often a frame sums up the whole run again
     engine.py       the base class of simulated.py and live.py, the two ways to run a game
-    simulated.py    simulates the file again after each move, which also gives rewind, undo and the verdict so far
+    simulated.py    simulates the file again after each move, which also gives steps back and the verdict so far
+    undo.py         what the game was before each change of its moves
     live.py         sends each move to a run on real processes, which is `driver.py` in a child process
     server.py       serves the page to one player, and ends an abandoned game
 """

@@ -1,24 +1,52 @@
-// What the player does: the buttons and keys of the page, and the requests that they send to server.py.
+// What the player does: the buttons of the page, and the requests that they send to server.py. keys.js has the keys.
 "use strict";
 
-const REWIND_S = 0.5;
-
 const chosen = new Set();
-let typedKey = "";
+const movesUnderWay = new Set();
+let typedKey = "", refusal = "", messageOpener = null, lastPost = Promise.resolve();
 
-async function post(name, body = {}) {
-  const { refused } = await (await fetch(name, { method: "POST", body: JSON.stringify(body) })).json();
-  showNotice(refused);
-  return !refused;
+// Sends a request after the earlier ones, so that quick keys act in their order. Returns whether it was accepted.
+function post(name, body = {}) {
+  lastPost = lastPost.then(async () => {
+    try {
+      refusal = (await (await fetch(name, { method: "POST", body: JSON.stringify(body) })).json()).refused;
+    } catch {
+      refusal = "chaosctl has not accepted that.";
+    }
+    showNotice();
+    return !refusal;
+  });
+  return lastPost;
 }
 
 async function move(action, nodes = [...chosen], name = "", value = null) {
   const needsNodes = !["restart", "heal", "end", "drop", "drop-next", "operate", "load-off"].includes(action);
-  if (needsNodes && !nodes.length) nodes = picture?.nodes.filter((node) => node.is_leader).slice(-1).map((node) => node.name) ?? [];
-  if (!(await post("move", { action, nodes, name, value }))) return false;
-  chosen.clear();
+  const command = { action, nodes: needsNodes && !nodes.length ? defaultTargets() : nodes, name, value };
+  const key = JSON.stringify(command);
+  if (movesUnderWay.has(key)) return false;
+  movesUnderWay.add(key);
+  const isAccepted = await post("move", command);
+  movesUnderWay.delete(key);
+  if (isAccepted) chosen.clear();
   showNotice();
-  return true;
+  return isAccepted;
+}
+
+// Returns the leader in a list, or an empty list. Of several leaders, it is the newest one that is running.
+function defaultTargets() {
+  if (!picture) return [];
+  const stopped = frame.faults.filter(([, , state]) => ["down", "paused"].includes(state)).flatMap(([, , , nodes]) => nodes);
+  const sinceNs = ({ name }) => picture.periods.findLast(([node, kind]) => node === name && kind === "leads")[2];
+  const leaders = picture.nodes.filter((node) => node.is_leader).sort((one, other) => sinceNs(one) - sinceNs(other));
+  const leader = leaders.findLast(({ name }) => !stopped.includes(name)) ?? leaders.at(-1);
+  return leader ? [leader.name] : [];
+}
+
+async function send() {
+  if (!(await move("send", undefined, $("operations").value, typedValue()))) return;
+  typedKey = $("value").querySelector('[aria-label="key"]')?.value ?? typedKey;
+  $("value").dataset.name = ""; // Each write should have a new value.
+  drawn.delete("value");
 }
 
 // Shows an input for each part of an operation's value. The load keeps using up the examples, so they change under the player's hand.
@@ -31,10 +59,11 @@ function drawValue() {
     for (const label of labels) add(add(span, "label", {}, label), "input", { "aria-label": label || "value" });
   });
   const inputs = [...$("value").querySelectorAll("input")];
-  if (inputs.some((each) => each === document.activeElement || each.value !== each.defaultValue)) return;
+  const isEdited = inputs.some((each) => each.value !== each.defaultValue);
+  if (isEdited || (frame.has_load && inputs.includes(document.activeElement))) return;
   parts.forEach(([, value], number) => {
     const text = labels[number] === "key" && typedKey ? typedKey : typeof value === "string" ? value : JSON.stringify(value);
-    Object.assign(inputs[number], { defaultValue: text, size: Math.max(2, text.length) });
+    if (inputs[number].defaultValue !== text) Object.assign(inputs[number], { defaultValue: text, size: Math.max(2, text.length) });
   });
 }
 
@@ -58,57 +87,78 @@ function showMessage({ id, from, to, type, content, isLost, arrivedNs }) {
   $("content").textContent = content.replaceAll(',"', ', "');
   $("drop").hidden = isLost || !setup.speeds.length;
   $("drop").onclick = () => move("drop", [], "", id);
+  if (!$("message").contains(document.activeElement)) messageOpener = document.activeElement;
+  $("keep").focus({ preventScroll: true });
+}
+
+function closeMessage() {
+  const hasFocus = $("message").contains(document.activeElement);
+  $("message").hidden = true;
+  if (hasFocus) messageOpener.focus({ preventScroll: true });
+}
+
+function showHint(isWanted) {
+  $("ask").hidden = isWanted;
+  $("hint").hidden = !isWanted;
 }
 
 function choose(name) {
   if (!chosen.delete(name)) chosen.add(name);
+  refusal = "";
   showNotice();
-  drawNodes();
+  if (picture) drawNodes();
 }
 
-function showNotice(refusal = "") {
+function advice() {
+  if (chosen.size) return `Chosen: ${[...chosen].join(", ")}. Now make a move, or choose more nodes.`;
+  const lastKey = Math.min(setup.nodes.length, MAX_NODE_KEYS);
+  const keys = lastKey > 1 ? `keys 1 to ${lastKey}` : "key 1";
   const fallback = setup.has_leader ? " The default target is the leader." : "";
-  const advice = chosen.size
-    ? `Chosen: ${[...chosen].join(", ")}. Now make a move, or choose more nodes.`
-    : `Click nodes, and then a move.${fallback} Click a link to cut it, or a message to read it.`;
-  $("notice").textContent = refusal || advice;
+  return `Click nodes (${keys}), and then a move.${fallback} Click a link to cut it, or a message to read it.`;
+}
+
+function showNotice() {
+  if (!frame) return;
+  const warning = warningOfDroppedMoves();
+  const text = refusal || (warning && !chosen.size ? "" : advice());
+  redraw("notice", [warning, text], (line) => {
+    if (warning) add(line, "b", {}, `${warning} `);
+    add(line, "span", {}, text);
+  });
   $("notice").classList.toggle("is-refusal", Boolean(refusal));
+}
+
+// The second click of a double click would make the move again, or hit the button that has taken the place of the first.
+function ignoreSecondClick(event) {
+  if (event.detail < 2 || !event.target.closest("#moves button, #load, #faults, #links, #finish, #question")) return;
+  event.preventDefault();
+  event.stopPropagation();
 }
 
 function listen() {
   for (const button of document.querySelectorAll("[data-move]")) {
     button.onclick = () => move(button.dataset.move, undefined, $(button.dataset.name)?.value);
   }
-  for (const action of ["pause", "step", "undo", "reset"]) $(action).onclick = () => post("time", { action });
-  $("send").onclick = async () => {
-    if (!(await move("send", undefined, $("operations").value, typedValue()))) return;
-    typedKey = $("value").querySelector('[aria-label="key"]')?.value ?? typedKey;
-    $("value").dataset.name = ""; // Each write should have a new value.
-    drawn.delete("value");
-  };
+  for (const action of ["pause", "back", "step", "undo", "reset"]) $(action).onclick = () => post("time", { action });
+  $("send").onclick = send;
   $("moment").oninput = () => post("time", { action: "stop", value: Number($("moment").value) });
   $("load").onclick = () => (frame.has_load ? move("load-off") : post("time", { action: "load-on" }));
-  $("ask").onclick = () => ([$("ask").hidden, $("hint").hidden] = [true, false]);
+  $("ask").onclick = () => {
+    showHint(true);
+    $("hint").focus({ preventScroll: true });
+  };
   $("close-cure").onclick = () => post("time", { action: "close" });
-  $("rewind").onclick = () => post("time", { action: "rewind", value: frame.now_ns / 1e9 - REWIND_S });
   $("speed").onchange = () => post("time", { action: "speed", value: Number($("speed").value) });
-  $("finish").onclick = () => post("finish");
-  // After a click, the space bar must stop time, and not repeat that move.
+  $("finish").onclick = finish;
+  $("finish-here").onclick = () => post("finish");
+  $("keep-later").onclick = () => post("time", { action: "latest" });
+  addEventListener("click", ignoreSecondClick, { capture: true });
   onclick = (event) => {
-    if (event.detail) event.target.closest("button, .node, [type=checkbox], [type=range]")?.blur();
-    if (event.target.closest("button")) $("message").hidden = true;
+    if (event.target.closest("button")) closeMessage();
+    focusTimeAfterClick(event);
   };
-  for (const select of document.querySelectorAll("select")) select.addEventListener("change", () => select.blur());
-  onkeydown = (event) => {
-    const isTaken = event.target.closest("select, input") || (event.key === " " && event.target.closest("button, summary"));
-    if (isTaken || event.ctrlKey || event.metaKey || event.altKey || frame?.is_over) return;
-    const node = event.key === "Enter" ? event.target.dataset.node : [...places.keys()][event.key - 1];
-    const button = [...document.querySelectorAll("[data-key]")].find((each) => each.dataset.key === event.key);
-    if (node) choose(node);
-    else if (button && !button.closest("[hidden]")) button.click();
-    else return;
-    event.preventDefault();
-  };
+  onkeydown = pressKey;
+  followFocus();
 }
 
 // Leaves only the moves that the challenge needs, until the player asks for all.
@@ -123,6 +173,7 @@ function foldMoves() {
 function drawClient() {
   $("client").hidden = !Object.keys(frame.examples).length;
   $("load").checked = frame.has_load;
+  $("load-drops").hidden = frame.has_load || !frame.has_requests;
   $("availability").hidden = !frame.has_load;
   redraw("operations", Object.keys(frame.examples).sort(), (select) => {
     for (const name of Object.keys(frame.examples)) add(select, "option", { value: name }, name);

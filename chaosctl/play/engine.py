@@ -15,6 +15,7 @@ from chaosctl.node.challenge import TablesByName
 from chaosctl.play.data import NodeSnapshot
 from chaosctl.play.game import Game
 from chaosctl.play.moves import MoveRefused, PlayerCommand
+from chaosctl.play.undo import UndoHistory
 from chaosctl.recording.files.recorder import Rows
 from chaosctl.recording.files.verdict_document import Damage
 from chaosctl.recording.recording import RunInfo
@@ -30,17 +31,18 @@ class PlaybackControl(msgspec.Struct, forbid_unknown_fields=True):
 
     pause     pause, or continue after a pause
     step      go to the next recorded row, and pause
+    back      go to the previous recorded row, and pause
+    latest    go to the last move, if the player has gone back before it
     speed     set the speed to `value`
-    rewind    go back to the run time `value`, in seconds; in a comparison, also forward
-    stop      rewind, and pause
-    undo      take back the last move
-    reset     take back all moves
+    stop      go back to the run time `value`, in seconds, and pause; in a comparison, also forward
+    undo      take back the last change of the moves (undo.py)
+    reset     drop all moves
     load-on   replace the player's operations with a generated load
     cure      show the side with the remedy `name`, or without a name the side as played
     close     leave the comparison, and return to the game
     """
 
-    action: Literal["pause", "step", "speed", "rewind", "stop", "undo", "reset", "load-on", "cure", "close"]
+    action: Literal["pause", "step", "back", "latest", "speed", "stop", "undo", "reset", "load-on", "cure", "close"]
     value: float = 0.0
     name: str = ""
 
@@ -102,10 +104,10 @@ class Engine:
         self.now_ns = 0
         self.speed = 1.0
         self.is_paused = False
-        self.forecast: Forecast | None = None
         self.comparison: RemedyComparison | None = None
         self.remedies: list[str] = []
         """The labels of the remedies with which the moves so far can be played again."""
+        self.undo_history = UndoHistory(game)
         self.is_over = False
         self.watched_s = time.monotonic()
         """When the page last asked for a picture."""
@@ -129,6 +131,16 @@ class Engine:
     def pace(self) -> float:
         """The speed at which time passes now. For a moment, it may be below the `speed` that the player chose."""
         return self.speed
+
+    @property
+    def forecast(self) -> Forecast | None:
+        """The newest verdict on the moves that count as made, if there is one."""
+        return None
+
+    @property
+    def later_moves(self) -> int:
+        """How many moves the player has gone back before. A new move replaces them, and a saved game lacks them."""
+        return 0
 
     def view(self) -> ShownRun:
         return ShownRun(self.game.plan, self.game.info, self.rows, {}, self.forecast)

@@ -15,7 +15,7 @@ some type. For example, the player can arm a crash of n1 at the next "vote". Onl
 that step came.
 """
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, Literal, NamedTuple
 
 import msgspec
@@ -91,6 +91,11 @@ class MoveTables(NamedTuple):
 
     faults: list[TomlTable]
     script: list[TomlTable] | None = None
+
+
+def count_moves(moves: Iterable[Move]) -> int:
+    """Return the number of these moves as the player counts them: one for each click."""
+    return len({move.time_ns for move in moves})
 
 
 def fault_tables(moves: list[Move], rows: Sequence[FaultRow], until_ns: int | None) -> Iterator[TomlTable]:

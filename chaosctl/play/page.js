@@ -1,14 +1,17 @@
 // The page of a game. It asks for frames (server.py), and has the other scripts draw them:
 // cluster.js the nodes and messages, data.js what they hold, past.js the timeline, verdict.js how the game turns out,
-// and designs.js the other designs. controls.js sends the player's moves.
+// and designs.js the other designs. controls.js sends the player's moves, with keys.js, focus.js and undo.js.
+// reload.js restores the page.
 // Nodes choose much of the text, so all of it goes into the page through `textContent`.
 "use strict";
 
 const POLL_MS = 70;
+const RETRY_MS = 1000;
 const COLOURS = 4; // Of terms: see report.css.
 
 const $ = (id) => document.getElementById(id);
 const seconds = (ns) => `${(ns / 1e9).toFixed(3)} s`;
+const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
 const drawn = new Map();
 let setup, frame, picture, frameAtMs = 0, isMet = false;
 
@@ -50,6 +53,7 @@ function draw() {
   else if (setup.challenge) $("goal").textContent = `${isMet ? "✓ Challenge met" : "Challenge"}: ${setup.challenge.goal}`;
   drawRemedies();
   drawClient();
+  showNotice();
   picture = frame.picture ?? picture;
   if (!picture) return;
   if (!places.size) buildCluster();
@@ -60,6 +64,21 @@ function draw() {
   drawData();
   redraw("lanes", [frame.now_ns, picture.periods, picture.outcomes], drawLanes);
   redraw("timeline", picture.timeline, drawTimeline);
+}
+
+// Waits for the next frame, for as long as it takes.
+async function fetchFrame() {
+  const before = frame;
+  while (frame === before) {
+    try {
+      frame = await (await fetch("frame")).json();
+    } catch {
+      $("clock").textContent = "No response: see the terminal";
+      await sleep(RETRY_MS);
+    }
+  }
+  frameAtMs = performance.now();
+  followChanges(before);
 }
 
 async function main() {
@@ -76,21 +95,20 @@ async function main() {
   $("arming").hidden = !setup.steps.length;
   for (const step of setup.steps) add($("steps"), "option", { value: step }, step.replace(/^message /, ""));
   foldMoves();
+  await fetchFrame();
+  drawClient();
+  await restoreView();
   listen();
-  showNotice();
   drawFlights();
-  while (!frame?.result) {
-    try {
-      frame = await (await fetch("frame")).json();
-      frameAtMs = performance.now();
-    } catch {
-      $("clock").textContent = "No response: see the terminal";
-      await new Promise((resolve) => setTimeout(resolve, 1000));
-      continue;
-    }
+  cachePage();
+  while (true) {
     draw();
-    await new Promise((resolve) => setTimeout(resolve, POLL_MS));
+    keepFocus();
+    if (frame.result) break;
+    await sleep(POLL_MS);
+    await fetchFrame();
   }
+  await cacheLastFrame();
   drawResult(frame.result);
   await post("seen");
 }

@@ -11,7 +11,7 @@ import msgspec
 from chaosctl.experiment.toml.overrides import apply_overrides
 from chaosctl.node.challenge import Remedy
 from chaosctl.patterns import load_pattern
-from chaosctl.play.game import Game, options_of
+from chaosctl.play.game import Ending, Game, options_of
 from chaosctl.play.game_file import GameFile
 from chaosctl.play.moves import MoveTables
 from chaosctl.runner.plan import Plan
@@ -49,11 +49,13 @@ def with_remedy(game: Game, remedy: Remedy) -> GameFile:
     system = cured.document["system"]
     system.pop("broken", None)
     apply_overrides(cured.document, remedy.settings)
-    pattern = load_pattern(system["pattern"])
+    pattern = game.plan.subject.pattern
+    assert pattern, "only a pattern has remedies"
     if system["pattern"] != game.file.document["system"]["pattern"]:
+        old_names = pattern.target_words
+        pattern = load_pattern(system["pattern"])
         system.pop("roles", None)
         placement = game.plan.subject.placement
-        old_names = load_pattern(game.file.document["system"]["pattern"]).target_words
         roles = {old_names.get(role, role) for role in pattern.roles.keys() - pattern.optional_roles}
         if roles < placement.keys():
             system["nodes"] = [node for node in game.info.nodes if any(node in placement[role] for role in roles)]
@@ -64,28 +66,30 @@ def with_remedy(game: Game, remedy: Remedy) -> GameFile:
     return cured
 
 
-def plan_with_remedy(game: Game, remedy: Remedy, end_ns: int, tables: MoveTables) -> Plan | None:
-    """Return a plan that makes the same moves with the remedy applied, without the commands that it automates.
+def ending_with_remedy(game: Game, remedy: Remedy, played: Ending) -> Ending | None:
+    """Return the experiment that makes the same moves with the remedy applied, without the commands that it automates.
 
     Return None if a fault needs a node, a message or a command that the new design lacks. An operation for a missing
     node is no obstacle: a client is free to choose its node, so the operation goes to the first node instead.
     """
-    faults = [deepcopy(fault) for fault in tables.faults if fault.get("command") not in remedy.automates]
+    faults = [deepcopy(fault) for fault in played.tables.faults if fault.get("command") not in remedy.automates]
     for fault in faults:
         for selector in (fault.get("when"), fault.get("match")):
             if selector and selector.get("message") in remedy.messages:
                 selector["message"] = remedy.messages[selector["message"]]
 
     cured = with_remedy(game, remedy)
-    script = deepcopy(tables.script)
+    script = deepcopy(played.tables.script)
     try:
         nodes = plan_of_costs(cured).subject.nodes
         for step in script or ():
             if step["node"] not in nodes:
                 step["node"] = nodes[0]
-        return cured.plan_until(end_ns, MoveTables(faults, script))
+        ending = Ending(cured, played.end_ns, MoveTables(faults, script))
+        ending.plan()  # The loader knows what the new design lacks.
     except BadInput:
         return None
+    return ending
 
 
 def plan_of_costs(file: GameFile) -> Plan:

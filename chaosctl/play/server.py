@@ -112,6 +112,8 @@ class Result(msgspec.Struct):
     command: str = ""
     why_unknown: str = ""
     """The reason for an unknown verdict, without the report's advice about keys of the file."""
+    note: str = ""
+    """How the file differs from all the moves in the original design, if it does."""
 
 
 class ShownFault(NamedTuple):
@@ -141,6 +143,13 @@ class GameFrame(msgspec.Struct):
     faults: list[ShownFault]
     """The present faults. They are taken from the moves, so the page shows them before the run has recorded them."""
     has_moves: bool
+    has_requests: bool
+    """Whether the player has sent operations, which the load would replace."""
+    later_moves: int
+    changes: int
+    """How many changes of the moves Undo can take back."""
+    dropped_moves: int
+    """How many moves the last of these changes has dropped."""
     forecast: Forecast | None
     card: ClientCard | None
     remedies: list[str]
@@ -256,19 +265,24 @@ class GameServer(ThreadingHTTPServer):
             active, armed = game.faults_at(engine.moves_until_ns, view.rows.faults)
             faults = [ShownFault(each.name, each.words, each.state, sorted(each.nodes)) for each in active]
             faults += [ShownFault(each.name, each.armed_words, "armed", sorted(each.nodes)) for each in armed]
+            made = game.moves_until(engine.moves_until_ns)
             find_examples = partial(game.next_examples, engine.rows.operations, now_ns)
             return GameFrame(
                 now_ns=now_ns,
                 speed=engine.speed,
                 pace=engine.pace,
-                conditions=game.conditions(),
-                has_load=game.has_load(game.moves),
+                conditions=game.conditions(engine.moves_until_ns),
+                has_load=game.has_load(made),
                 examples=self._examples.at(engine.rows, now_ns, find_examples, is_running=is_running),
                 is_paused=engine.is_paused,
                 waits_for=waits_for,
                 picture=picture,
                 faults=faults,
-                has_moves=any(move.time_ns <= engine.moves_until_ns for move in game.moves),
+                has_moves=bool(made),
+                has_requests=any(move.script for move in game.moves),
+                later_moves=engine.later_moves,
+                changes=len(engine.undo_history),
+                dropped_moves=engine.undo_history.dropped_moves(),
                 forecast=view.forecast,
                 card=card,
                 remedies=engine.remedies,

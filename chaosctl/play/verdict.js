@@ -21,12 +21,13 @@ function drawForecast(line) {
   }
 }
 
-function drawResult({ verdict, report, file, command, why_unknown }) {
+function drawResult({ verdict, report, file, command, why_unknown, note }) {
   $("result").hidden = false;
   $("result").className = verdict;
   $("result-verdict").textContent = verdict;
   // The report of an unknown verdict gives advice about the file, so the player first gets only the reason.
   $("result-why").textContent = why_unknown;
+  $("result-note").textContent = note;
   Object.assign($("full-report"), { hidden: false, open: !why_unknown });
   $("report").textContent = report;
   $("saved").hidden = !file;

@@ -15,6 +15,8 @@ from urllib.request import ProxyHandler, Request, build_opener
 
 EXAMPLES = Path(__file__).parents[2] / "examples"
 PATIENCE_S = 120
+TAB = "\ue004"
+MAX_TAB_STOPS = 200
 SELECT_ALL = "\ue009a\ue000"  # WebDriver's keys: Ctrl-A, and then release Ctrl.
 
 
@@ -169,6 +171,22 @@ class Page:
 
     def press(self, key: str) -> None:
         self.browser.find_element("tag name", "body").send_keys(key)
+
+    def type(self, *keys: str) -> None:
+        """Press keys at whatever has the focus."""
+        from selenium.webdriver import ActionChains  # noqa: PLC0415 - slow to import.
+
+        ActionChains(self.browser).send_keys(*keys).perform()
+
+    def has_focus(self, selector: str) -> Any:
+        return self.browser.execute_script("return document.activeElement.matches(arguments[0])", selector)
+
+    def tab_to(self, selector: str) -> None:
+        for _ in range(MAX_TAB_STOPS):
+            if self.has_focus(selector):
+                return
+            self.type(TAB)
+        raise AssertionError(f"the Tab key does not reach {selector}")
 
     def texts(self, selector: str) -> Any:
         script = "return [...document.querySelectorAll(arguments[0])].map((each) => each.textContent)"

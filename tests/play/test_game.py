@@ -233,7 +233,7 @@ def test_the_game_of_a_users_pattern_is_saved_beside_it_and_overwrites_nothing()
 
 def test_set_wins_over_the_defaults_of_a_game():
     game = Game("raft", ["workload.rate=50", "network.latency=2ms"], on_processes=False)
-    assert game.conditions() == "simulation, 50 operations/s, links of 2 ms"
+    assert game.conditions(0) == "simulation, 50 operations/s, links of 2 ms"
 
 
 def test_a_key_that_the_moves_decide_cannot_be_set():
@@ -242,7 +242,7 @@ def test_a_key_that_the_moves_decide_cannot_be_set():
 
 
 def test_the_slower_links_of_a_game_never_outlast_a_timeout():
-    assert "links of" not in Game("failover/lease", [], on_processes=False).conditions()
+    assert "links of" not in Game("failover/lease", [], on_processes=False).conditions(0)
 
 
 THRESHOLDS = 'expect.thresholds = [{ metric = "availability", min = "99%" }]'
@@ -390,7 +390,7 @@ def test_a_users_pattern_shows_what_is_not_on_disk_and_what_a_crash_leaves():
         engine.move(PlayerCommand("crash", ["n1"]))
         go_to(engine, 560)
         assert shown() == {"last": [("", "7", False)], "keys": [("k", "8", False)], "log": [(1, "7", False)]}
-        engine.control(PlaybackControl("rewind", 0.3))
+        engine.control(PlaybackControl("stop", 0.3))
         go_to(engine, 300)
         assert shown()["in memory"] == [("", "1", False)]
 

@@ -13,7 +13,7 @@ from chaosctl.recording.files.stored_run import read_run
 from tests.play.hints import HINTS
 from tests.play.player import EXAMPLES, Page, playing, wait_for
 
-pytestmark = pytest.mark.processes
+pytestmark = [pytest.mark.processes, pytest.mark.usefixtures("no_errors_in_the_console")]
 
 MARKUP = """
 from chaosctl.node.event import Event
@@ -42,15 +42,6 @@ RUDE = Pattern("rude", "<b>bold</b>", {"store": Rude}, SINGLE.workloads, SINGLE.
 """
 
 
-@pytest.fixture(autouse=True)
-def _no_errors_in_the_console(browser):
-    browser.get_log("browser")
-    yield
-    errors = [entry for entry in browser.get_log("browser") if entry["source"] != "network"]
-    browser.get("about:blank")
-    assert not errors
-
-
 @pytest.mark.conformance
 def test_after_a_crash_of_the_leader_another_node_leads_and_undo_takes_that_back(browser):
     with playing("raft-election") as player:
@@ -68,12 +59,12 @@ def test_after_a_crash_of_the_leader_another_node_leads_and_undo_takes_that_back
         browser.refresh()
         page.wait_for_text("#faults", f"{leader} is down")
 
-        page.click("#undo", "#all-moves")
+        page.click("#undo")
         wait_for(lambda: page.texts(".node.leader .name") == [leader] and not page.texts(".node.down"))
         stopped_s = float(page.wait_for_text("#clock", r"([\d.]+) s")[1])
         page.click("#step", "#step", "#step")
         wait_for(lambda: float(page.wait_for_text("#clock", r"([\d.]+) s")[1]) > stopped_s)
-        page.click("#rewind")
+        page.click("#back", "#back", "#back", "#back")
         wait_for(lambda: float(page.wait_for_text("#clock", r"([\d.]+) s")[1]) < stopped_s)
 
 
