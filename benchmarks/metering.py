@@ -31,11 +31,17 @@ class Cost(NamedTuple):
     """The peak of its largest process."""
 
 
-def run_metered(arguments: list[str], folder: Path, *, exit_code: int = 0) -> Cost:
-    """Run `chaosctl ARGUMENTS` in a folder, and return its cost. What it prints is in the file `stdout` there."""
+def run_metered(arguments: list[str], folder: Path, *, exit_code: int = 0, source: Path | None = None) -> Cost:
+    """Run `chaosctl ARGUMENTS` in a folder, and return its cost. What it prints is in the file `stdout` there.
+
+    `source` is a checkout whose package runs in place of the installed one.
+    """
     command = [sys.executable, __file__, *arguments]
     # Without a safe path, Python would take the scripts beside this one for modules of the same name.
-    report = subprocess.check_output(command, cwd=folder, env=os.environ | {"PYTHONSAFEPATH": "1"})
+    environment = os.environ | {"PYTHONSAFEPATH": "1"}
+    if source is not None:
+        environment["PYTHONPATH"] = str(source)
+    report = subprocess.check_output(command, cwd=folder, env=environment)
     cost = msgspec.json.decode(report, type=Cost)
     assert cost.exit_code == exit_code, f"chaosctl {' '.join(arguments)} exited with {cost.exit_code}"
     return cost

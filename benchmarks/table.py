@@ -12,6 +12,7 @@ from benchmarks.rows import Row, Size
 
 SCRIPTS = (
     "commands",
+    "earlier_commit",
     "application",
     "compose",
     "search_time",
