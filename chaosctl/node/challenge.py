@@ -68,6 +68,13 @@ class Challenge(NamedTuple):
     """The moves that the challenge needs, such as "split" and "send". The page shows other moves only on request."""
     message: str = ""
     """The type of message that the page preselects for the moves "arm" and "drop-next"."""
+    metrics: Mapping[str, str] = {}
+    """The metrics that measure what the challenge is about, with words for each. The verdict names those above 0."""
+    opening: str = ""
+    """A write that a client makes before a game without load opens, such as "transfer".
+
+    A run in which no operation finishes has no verdict. So a challenge that breaks the player's first one needs this.
+    """
 
 
 class Remedy(NamedTuple):

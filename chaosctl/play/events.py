@@ -14,6 +14,7 @@ from chaosctl.analysis.facts.transactions import branches_of
 from chaosctl.node.event import LEADER_CONFIRMED, LEADER_SILENT, LOG_ENTRY
 from chaosctl.node.messages import RUNNER
 from chaosctl.play.items import Item, plain_item
+from chaosctl.play.timeline import TimelineStep
 from chaosctl.recording.event_types import MalformedEventError
 from chaosctl.recording.files.recorder import Rows
 from chaosctl.recording.recording import Recording, RunInfo
@@ -21,7 +22,6 @@ from chaosctl.recording.records import EventRow
 from chaosctl.reports.html.states import CellChange, Cells, transaction_of
 from chaosctl.reports.sequence.threads import work_id
 from chaosctl.reports.sequence.words import words_for
-from chaosctl.reports.timeline.facts import Fact
 from chaosctl.runner.plan import Plan
 from chaosctl.support.units import NS_PER_MS
 
@@ -84,10 +84,11 @@ class _KeyStep(NamedTuple):
     time_ns: int
     nodes: tuple[str, ...]
     words: str
+    work: str
 
-    def as_fact(self) -> Fact:
+    def as_step(self) -> TimelineStep:
         who = f"each of {', '.join(self.nodes)}" if len(self.nodes) > 1 else self.nodes[0]
-        return Fact(self.time_ns, f"{who} {self.words}", self.nodes)
+        return TimelineStep(self.time_ns, f"{who} {self.words}", self.work)
 
 
 class TimelineEvents:
@@ -108,8 +109,8 @@ class TimelineEvents:
         self._key_steps: deque[_KeyStep] = deque(maxlen=MAX_LINES)
         self._entry_terms: dict[tuple[str, str], object] = {}  # By node and index.
 
-    def key_steps(self) -> list[Fact]:
-        return [step.as_fact() for step in self._key_steps]
+    def key_steps(self) -> list[TimelineStep]:
+        return [step.as_step() for step in self._key_steps]
 
     def follow(self, row: EventRow, *, is_of_interest: bool) -> None:
         """Take the next event. Most are too frequent for the timeline, and get a line only if they are of interest."""
@@ -136,11 +137,12 @@ class TimelineEvents:
 
     def _add_key_step(self, row: EventRow, words: str) -> None:
         """Add a line to the timeline, or add the node to a line with the same words at almost the same time."""
+        work = work_id(self._info, row.fields)
         for position, step in enumerate(self._key_steps):
-            if step.words == words and row.time - step.time_ns < self._same_moment_ns:
+            if (step.words, step.work) == (words, work) and row.time - step.time_ns < self._same_moment_ns:
                 self._key_steps[position] = step._replace(nodes=tuple(sorted({*step.nodes, row.node})))
                 return
-        self._key_steps.append(_KeyStep(row.time, (row.node,), words))
+        self._key_steps.append(_KeyStep(row.time, (row.node,), words, work))
 
 
 class ReportedCells:

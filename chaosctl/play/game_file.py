@@ -37,6 +37,8 @@ class GameFile:
     """What the file is named after: "raft" for raft-played.toml."""
     is_simulated: bool
     document: TomlTable
+    opening: tuple[TomlTable, ...] = ()
+    """The entries with which the script begins, in a game that has had no load (`Challenge.opening`)."""
 
     @property
     def has_thresholds(self) -> bool:
@@ -76,8 +78,9 @@ class GameFile:
         if tables.script is not None:
             workload = {key: value for key, value in document.get("workload", {}).items() if key not in KEYS_OF_LOAD}
             document["workload"] = workload | {"rate": 0}
-            if tables.script:
-                document["workload"]["script"] = tables.script
+            has_had_load = workload.get("rate") != 0
+            if script := tables.script if has_had_load else [*self.opening, *tables.script]:
+                document["workload"]["script"] = script
         if unmeasurable := self._unmeasurable_thresholds(document):
             kept = [threshold for threshold in document["expect"]["thresholds"] if threshold not in unmeasurable]
             names = dict.fromkeys(each if isinstance(each, str) else each["metric"] for each in unmeasurable)

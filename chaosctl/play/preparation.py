@@ -7,6 +7,7 @@ down so that the player can watch them, unless `--set` says otherwise.
 import os
 from collections.abc import Sequence
 from pathlib import Path
+from random import Random
 from typing import Any, NamedTuple
 
 from chaosctl.experiment import library
@@ -19,7 +20,7 @@ from chaosctl.experiment.toml.parsing import decode, parse, read_experiment_file
 from chaosctl.experiment.values import TomlTable
 from chaosctl.patterns import PATTERNS
 from chaosctl.play.game_file import RATE, GameFile, paths_for_saving
-from chaosctl.play.moves import MoveTables
+from chaosctl.play.moves import MoveTables, script_entry
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.planning import plan_of
@@ -36,6 +37,9 @@ LATENCY = "10ms"
 
 SYNC = "5ms"
 """The time that a simulated disk takes to sync. At the usual 0 ms, nobody would see data that is not on disk yet."""
+
+OPENING_WRITE_NS = NS_PER_S // 2
+"""When the write of `Challenge.opening` is sent: halfway to the time at which the page opens."""
 
 MAX_OPTION_VALUES = {"accounts": 6, "keys": 3}
 """Upper limits for these options in a built-in experiment, so that all of its data fits on the page."""
@@ -71,12 +75,26 @@ def prepare_game(name: str, overrides: Sequence[str], *, on_processes: bool) -> 
     if file.is_simulated and not original_plan.experiment.network.regions:
         _slow_down_links(file)
     plan = file.plan_until(10 * NS_PER_S, MoveTables([]))
+    file.opening = _opening_of(plan)
 
     # The game drops `expect.violates`, but the checks that it names must still run when the moves are judged.
     expect = original.experiment.expect
     if missing := [check for check in expect.violates if check not in plan.subject.check_names]:
         file.document.setdefault("expect", {})["checks"] = [*expect.checks, *missing]
     return file, plan
+
+
+def _opening_of(plan: Plan) -> tuple[TomlTable, ...]:
+    """Return the script entry of the write that the challenge wants finished before the player's first move."""
+    pattern = plan.subject.pattern
+    if not (pattern and pattern.challenge and pattern.challenge.opening in plan.workload.operations):
+        return ()
+    write = plan.workload.probe_write(pattern.challenge.opening, Random(0))
+    if write is None:
+        return ()
+    node = write.node or plan.subject.serving_nodes[0]
+    time_ns = OPENING_WRITE_NS * plan.subject.timeouts.factor
+    return (script_entry(time_ns, node, write.f, plan.workload.script_value(write.f, write.value)),)
 
 
 def _load_original(name: str, overrides: Sequence[str], *, on_processes: bool) -> _Original:

@@ -6,7 +6,7 @@
 """
 
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from functools import partial
 from pathlib import Path
 from typing import NamedTuple
@@ -29,6 +29,7 @@ from chaosctl.reports.details.tables import overall_value
 from chaosctl.reports.screen.answer import answer_of, brief_answer
 from chaosctl.reports.screen.clients import clients_clause
 from chaosctl.reports.screen.values import NOT_MEASURED, measured_text
+from chaosctl.reports.wording.formatting import join_nonempty
 from chaosctl.reports.wording.record_ids import call_with_id
 from chaosctl.runner.result import RunResult
 from chaosctl.support.error_messages import converting_errors
@@ -53,7 +54,18 @@ class JudgedGame(NamedTuple):
         final_tables = tables_in(self.snapshot_log.at(sys.maxsize)) if verdict == "fail" else {}
         damage = tuple(anomaly.damage for anomaly in found_anomalies(run) if anomaly.check and anomaly.damage)
         violation = brief_answer(run) if verdict == "fail" else ""
-        return Forecast(now_ns, self.end_ns, verdict, answer_of(run), violation, final_tables, damage)
+        answer = join_nonempty(" ", answer_of(run, names_all_damage=True), *self._remarks(run))
+        return Forecast(now_ns, self.end_ns, verdict, answer, violation, final_tables, damage)
+
+    def _remarks(self, run: StoredRun) -> Iterator[str]:
+        """Yield a sentence for each metric that the challenge is about, because its harm may fail no check."""
+        pattern = self.run.plan.subject.pattern
+        if not (pattern and pattern.challenge):
+            return
+        for name, words in pattern.challenge.metrics.items():
+            measured = overall_value(run, name)
+            if measured and measured.value:
+                yield printable(f"{words[:1].upper()}{words[1:]}: {measured_text(run, name, measured)}.")
 
     def column(self, without_faults: RunResult) -> dict[str, str]:
         """Return this game's column of a comparison: the texts for its anomaly, its downtime and its cost.

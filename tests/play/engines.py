@@ -6,6 +6,7 @@ from pathlib import Path
 
 from chaosctl.play.engine import PlaybackControl
 from chaosctl.play.game import Game
+from chaosctl.play.moves import PlayerCommand
 from chaosctl.play.results import CardWriter
 from chaosctl.play.simulated import Simulated
 from chaosctl.support.units import NS_PER_MS
@@ -28,6 +29,16 @@ def simulating(experiment, *overrides):
 def go_to(engine, time_ms):
     engine.now_ns = time_ms * NS_PER_MS
     wait_for(lambda: engine.advance() or not engine.waits_for)
+
+
+def play(engine, steps):
+    leaders = [row.node for row in engine.rows.events if row.event == "became_leader"]
+    for step in steps:
+        if isinstance(step, int):
+            go_to(engine, engine.now_ns // NS_PER_MS + step)
+        else:
+            nodes = leaders[-1:] if step.nodes == ["leader"] else step.nodes
+            engine.move(PlayerCommand(step.action, nodes, step.name, step.value))
 
 
 def wait_for_verdict(engine):

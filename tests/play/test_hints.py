@@ -9,19 +9,9 @@ from chaosctl.play.engine import PlaybackControl
 from chaosctl.play.moves import PlayerCommand
 from chaosctl.play.picture import Painter
 from chaosctl.support.units import NS_PER_MS
-from tests.play.engines import card_of, go_to, simulating, try_remedy, wait_for_verdict
+from tests.play.engines import card_of, go_to, play, simulating, try_remedy, wait_for_verdict
 from tests.play.hints import HINTS, send
 from tests.play.player import wait_for
-
-
-def play(engine, steps):
-    leaders = [row.node for row in engine.rows.events if row.event == "became_leader"]
-    for step in steps:
-        if isinstance(step, int):
-            go_to(engine, engine.now_ns // NS_PER_MS + step)
-        else:
-            nodes = leaders[-1:] if step.nodes == ["leader"] else step.nodes
-            engine.move(PlayerCommand(step.action, nodes, step.name, step.value))
 
 
 def shows_anomaly_to_data(engine):

@@ -56,8 +56,11 @@ NOTHING_WRONG = "no wrong data was seen"
 CONSISTENT_IN_THE_END = "the data ended consistent"
 
 
-def answer_of(run: StoredRun) -> str:
-    """Return the printable answer of a run with any verdict, or without one."""
+def answer_of(run: StoredRun, *, names_all_damage: bool = False) -> str:
+    """Return the printable answer of a run with any verdict, or without one.
+
+    It names only the gravest damage. Where no list of the failed checks follows it, use `names_all_damage`.
+    """
     verdict = run.verdict
     if verdict is None:
         clauses = [as_clause(note) for note in run.recording.notes[:1]] or ["the run has no verdict"]
@@ -65,6 +68,8 @@ def answer_of(run: StoredRun) -> str:
         clauses = [as_clause(verdict.claim), "" if has_tested_nothing(run) else data_clause(run)]
     elif verdict.verdict is Verdict.FAIL:
         clauses = _clauses_of_failure(run)
+        if names_all_damage:
+            clauses.insert(1, _further_damage_clause(run))
     else:
         clauses = [data_clause(run), clients_clause(run)]
     return printable(" ".join(_sentence(run.recording, clause) for clause in clauses if clause))
@@ -79,6 +84,15 @@ def _clauses_of_failure(run: StoredRun) -> list[str]:
     if main_anomaly(run) or _first_failed(run, is_about_data=True):
         return [data_clause(run), _exit_clause(run) or clients_clause(run)]
     return [_exit_clause(run) or _first_failed(run, is_about_data=False), data_clause(run)]
+
+
+def _further_damage_clause(run: StoredRun) -> str:
+    """Return the damage of failed checks besides the gravest, or "". After an exception, it may be a mere effect."""
+    main = main_anomaly(run)
+    if main is None or _exception_clause(run):
+        return ""
+    others = [anomaly for anomaly in found_anomalies(run) if anomaly.check and anomaly != main]
+    return ", and ".join(_damage_clause(anomaly.damage) for anomaly in others if anomaly.damage)
 
 
 def brief_answer(run: StoredRun) -> str:

@@ -37,6 +37,7 @@ from chaosctl.reports.timeline.shown_outages import (
     outages_of_some_clients,
 )
 from chaosctl.reports.wording.formatting import join_nonempty
+from chaosctl.support.text import plural
 from chaosctl.support.units import NS_PER_S
 
 LATENCY_RISE = 2
@@ -84,9 +85,18 @@ def requests_clause(run: StoredRun) -> str:
         return ""
     # A wrong response is no success, although it counts as available.
     outcome = "got a response in time" if failed_checks(run) else "succeeded"
+    rejected_count = sum(call.last.refused for call in calls)  # Nor is a rejection, as for too little money.
     if len(calls) == 1:
-        return f"the only request {outcome}" if calls[0].is_in_time else "the only request failed"
-    return _failures_clause(run) or f"every request {outcome}{_exception_for(run.recording)}"
+        if not calls[0].is_in_time:
+            return "the only request failed"
+        return "the only request was rejected" if rejected_count else f"the only request {outcome}"
+    if failures := _failures_clause(run):
+        return failures
+    exception = _exception_for(run.recording)
+    if rejected_count:
+        rejections = f"{rejected_count} {plural(rejected_count, 'rejection')}"
+        return f"every request got a response in time{exception}, including {rejections}"
+    return f"every request {outcome}{exception}"
 
 
 def _failures_clause(run: StoredRun) -> str:

@@ -1,14 +1,14 @@
 """The *milestones* of a run: the key moments of its protocol, with which the timeline and the diagram begin.
 
     0.040 s  ballot 1.n3 chooses value 3 (accepted by n3, n4, n5)
-    0.050 s  n1 learns value 3 (first of 5 times)
+    0.050 s  n1 learns value 3 (first of 5 nodes)
 
 Most milestones are a single event of one node, like the second line. A pattern marks such types of event with
 `Event.is_milestone`. The first line is the exception: Paxos chooses a value at the moment when a quorum has accepted
 it. No node sees that moment, so this module derives it from the events of all acceptors in the quorum.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from typing import NamedTuple
 
@@ -16,6 +16,7 @@ from chaosctl.analysis.facts.chosen_values import first_choices
 from chaosctl.recording.event_types import MalformedEventError
 from chaosctl.recording.events import node_events
 from chaosctl.recording.recording import Recording, cached_per_recording
+from chaosctl.recording.records import EventRow
 from chaosctl.reports.sequence.threads import work_id
 from chaosctl.reports.sequence.words import words_for
 
@@ -63,7 +64,17 @@ def _first_events(recording: Recording) -> Iterator[Milestone]:
         if transaction_or_task := work_id(info, first.fields):
             remarks.append(f"for {transaction_or_task}")
         if len(events) > 1:
-            remarks.append(f"first of {len(events)} times")
+            remarks.append(_place_among(events))
         if remarks:
             text += f" ({', '.join(remarks)})"
         yield Milestone(first.time, text, events=(first.id,), nodes=(first.node,))
+
+
+def _place_among(events: Sequence[EventRow]) -> str:
+    """Return the remark on the first of several events. It must not credit one node with the events of others."""
+    node_count = len({event.node for event in events})
+    if node_count == 1:
+        return f"first of {len(events)} times"
+    if node_count == len(events):
+        return f"first of {node_count} nodes"
+    return f"first of {len(events)} times on {node_count} nodes"

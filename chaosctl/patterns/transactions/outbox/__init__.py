@@ -170,6 +170,7 @@ OUTBOX = Pattern(
         lambda played: played.reported("absorbed") and not any(played.tables["outbox"].values()),
         moves=("drop-next", "send"),
         message="delivered",
+        metrics={"redeliveries": "messages delivered again"},
     ),
     client_card=ignored_duplicates,
     remedies={"without the inbox": Remedy(["system.broken=not-idempotent"])},
