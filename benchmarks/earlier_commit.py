@@ -100,9 +100,8 @@ def _prepare(source: Path, folder: Path) -> Version:
 def _cost(goal: Goal, version: Version) -> Cost:
     if sys.platform != "linux":
         raise NotImplementedError
-    os.sched_setaffinity(
-        0, {min(os.sched_getaffinity(0))}
-    )  # It binds only this thread, and the processes that it starts.
+    # This binds only the calling thread, and the processes that it starts.
+    os.sched_setaffinity(0, {min(os.sched_getaffinity(0))})
     return run_metered(shlex.split(goal.command), version.folder, exit_code=goal.exit_code, source=version.source)
 
 
