@@ -67,13 +67,6 @@
     label.append(link);
   }
 
-  // page.js has handled the click if it was at an operation, which it draws.
-  const [left, right] = section.dataset.axis.split(" ").map(Number);
-  document.addEventListener("click", (event) => {
-    const chart = event.target.closest("svg#tracks, svg#operations, svg#availability");
-    if (!chart) return;
-    const { x } = new DOMPoint(event.clientX, event.clientY).matrixTransform(chart.getScreenCTM().inverse());
-    const time = (Math.max(0, x - left) / (right - left)) * Number(section.dataset.endNs);
-    (event.defaultPrevented ? moveCursor : goTo)(time);
-  });
+  // plots.js reports a click on a plot. One at a link leads elsewhere, so the page must not scroll to the logs.
+  document.addEventListener("timeclick", ({ detail }) => (detail.isAtLink ? moveCursor : goTo)(detail.timeNs));
 })();
