@@ -14,7 +14,7 @@ from chaosctl.analysis.checks.isolation.txns import micro_ops_text
 from chaosctl.recording.calls import Call
 from chaosctl.recording.files.verdict_document import Cycle, CycleStep
 from chaosctl.recording.recording import Recording
-from chaosctl.reports.html.lanes import MAX_TEXT_CHARS, svg_picture, svg_text
+from chaosctl.reports.html.drawing import ACCENT, FAINT, INK, MAX_TEXT_CHARS, OLIVE, PANEL, paint, svg_picture, svg_text
 from chaosctl.reports.sequence.excerpt.scope import calls_by_row
 
 MAX_TRANSACTIONS = 12
@@ -32,7 +32,7 @@ BACK_EDGE_X = 30
 FOOTER_HEIGHT = 50  # Holds the label of the arrow back to the top.
 
 
-EDGE_COLOURS = {"ww": "#1b1b1f", "wr": "#00736b", "rw": "#647a0b", "time": "#5f6368"}
+EDGE_COLOURS = {"ww": INK, "wr": ACCENT, "rw": OLIVE, "time": FAINT}
 """The colour of each kind of edge.
 
 The second transaction overwrote a write of the first (ww), read it (wr), overwrote what the first had read (rw), or
@@ -68,7 +68,7 @@ def draw(recording: Recording, cycle: Cycle) -> str:
 def _box(label: str, top: int, picture_width: int) -> list[str]:
     width = picture_width - LEFT - BOX_MARGIN
     return [
-        f'<rect x="{LEFT}" y="{top}" width="{width}" height="{BOX_HEIGHT}" rx="5" fill="#f1f3f4" stroke="#5f6368"/>',
+        f'<rect x="{LEFT}" y="{top}" width="{width}" height="{BOX_HEIGHT}" rx="5" {paint(fill=PANEL, stroke=FAINT)}/>',
         svg_text(LEFT + 10, top + 26, label),
     ]
 
@@ -107,6 +107,6 @@ def _arrow(path: str, x: int, y: int, kind: str, *, is_down: bool) -> list[str]:
     head = f"{x - 5},{y - 9} {x + 5},{y - 9} {x},{y}" if is_down else f"{x - 9},{y - 5} {x - 9},{y + 5} {x},{y}"
     dashes = ' stroke-dasharray="5 4"' if kind == "time" else ""
     return [
-        f'<path d="{path}" fill="none" stroke="{colour}" stroke-width="2"{dashes}/>',
-        f'<polygon points="{head}" fill="{colour}"/>',
+        f'<path d="{path}" fill="none" {paint(stroke=colour)} stroke-width="2"{dashes}/>',
+        f'<polygon points="{head}" {paint(fill=colour)}/>',
     ]
