@@ -95,20 +95,22 @@ def test_a_reload_restores_the_picture(browser):
 
 @pytest.mark.conformance
 def test_a_double_click_sends_once_and_to_the_leader_that_runs(browser):
-    from selenium.webdriver import ActionChains  # noqa: PLC0415 - slow to import.
-
     with playing("raft") as player:
         page = Page(browser, player)
         page.speed(0.2)
         page.click("#all-moves")
-        for _ in range(2):  # So that a paused leader comes before the running one in the picture, and one after it.
+        for _ in range(2):  # Two paused leaders, so that the running one is not simply the first or the last.
             [leader] = page.texts(".node.leader:not(.paused) .name")
             page.move("pause", leader)
             page.run_until(lambda leader=leader: set(page.texts(".node.leader:not(.paused) .name")) - {leader})
         page.toggle_time()
         [leader] = page.texts(".node.leader:not(.paused) .name")
-        send = browser.find_element("id", "send")
-        ActionChains(browser).click(send).pause(0.1).click(send).perform()
+        button = browser.find_element("id", "send").rect
+        place = {"x": button["x"] + 5, "y": button["y"] + 5, "button": "left"}
+        for count in (1, 2):
+            for kind in ("mousePressed", "mouseReleased"):
+                browser.execute_cdp_cmd("Input.dispatchMouseEvent", place | {"type": kind, "clickCount": count})
+            wait_for(lambda: player.frame()["has_requests"])
         page.click("#finish")
         player.result()
     [request] = tomllib.loads(Path("raft-played.toml").read_text())["workload"]["script"]
