@@ -18,9 +18,10 @@ import msgspec
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.faults.row import FaultRow
 from chaosctl.play.driver import Begun, ChangeFaults, FinishGame, GameJob
-from chaosctl.play.engine import Engine, PlaybackControl
+from chaosctl.play.engine import Engine, Forecast, PlaybackControl
 from chaosctl.play.game import Game
 from chaosctl.play.moves import Move, MoveRefused, PlayerCommand
+from chaosctl.play.results import damage_so_far, forecast_of
 from chaosctl.recording.files import folder as layout
 from chaosctl.recording.files.digests import writing
 from chaosctl.recording.files.log_files import GrowingLog, read_rows
@@ -29,7 +30,8 @@ from chaosctl.recording.records import EventRow, MessageRow, Operation
 from chaosctl.runner.result import Failed
 from chaosctl.search.recorded import judge_again
 from chaosctl.services.process.programs import python_command
-from chaosctl.support.errors import RunError
+from chaosctl.support.error_messages import converting_errors
+from chaosctl.support.errors import ChaosctlError, RunError
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
 
 LAG_NS = 250 * NS_PER_MS
@@ -37,6 +39,10 @@ LAG_NS = 250 * NS_PER_MS
 
 KEPT_MESSAGES_NS = 5 * NS_PER_S
 POLL_S = 0.05
+
+CHECK_PAUSE_S = 1.0
+CHECK_PAUSE_FACTOR = 10
+"""The checks rest this many times as long as they have run, or CHECK_PAUSE_S, so that the nodes keep their CPU."""
 
 
 class Live(Engine):
@@ -54,6 +60,7 @@ class Live(Engine):
         self._begun: Begun | None = None
         self._failed: Failed | None = None
         self._logs: list[GrowingLog[Any]] = []
+        self._forecast: Forecast | None = None
         # The child gets a session of its own, so that the terminal's Ctrl-C does not reach it. It stops when its stdin
         # is closed.
         self._child = subprocess.Popen(
@@ -74,9 +81,25 @@ class Live(Engine):
     def moves_until_ns(self) -> int:
         return max([self._run_time_ns(), *(move.time_ns for move in self.game.moves)])
 
+    @property
+    def forecast(self) -> Forecast | None:
+        """What the rows so far show to be wrong, and after `finish` the verdict. Nobody can foresee a real run."""
+        return self._forecast
+
     def play(self) -> None:
+        next_check_s = 0.0
         while not self.is_over and self._child.poll() is None and self._run_time_ns() < self.max_length_ns:
+            start_s = time.monotonic()
+            if self._begun and start_s >= next_check_s:
+                self._look_for_damage()
+                spent_s = time.monotonic() - start_s
+                next_check_s = time.monotonic() + max(CHECK_PAUSE_S, CHECK_PAUSE_FACTOR * spent_s)
             time.sleep(POLL_S)
+
+    def _look_for_damage(self) -> None:
+        # A check of the user may not cope with half a run. If it is broken, the finished run reports that.
+        with suppress(ChaosctlError), converting_errors():
+            self._forecast = damage_so_far(self.game.plan, self.game.info, self.rows, self.now_ns)
 
     def finish(self) -> Path:
         end_ns = self.game.end_ns(self.moves_until_ns, self.rows.faults)
@@ -97,10 +120,13 @@ class Live(Engine):
         if not self._begun:
             raise RunError("the game ended before the system had started, so there is nothing to save.")
         folder = Path(self._begun.folder)
-        if self.game.file.has_thresholds and read_run(folder).recording.complete:
+        run = read_run(folder)
+        if self.game.file.has_thresholds and run.recording.complete:
             # The run began with a file that had no faults, and so lacked the thresholds that need a fault. The saved
             # file has these thresholds, so judge the run again.
-            judge_again(folder, [], write=True)
+            run = judge_again(folder, [], write=True)
+        if run.verdict:
+            self._forecast = forecast_of(self.game.plan, run, self.now_ns, end_ns, {})
         return folder
 
     def advance(self) -> None:

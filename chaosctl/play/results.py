@@ -7,22 +7,25 @@
 
 import sys
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
 from chaosctl.analysis.facts.chosen_values import first_choices
+from chaosctl.analysis.metrics import measure_all
 from chaosctl.analysis.metrics.demand import demand_of
-from chaosctl.node.challenge import CardLine, Played
+from chaosctl.node.challenge import CardLine, Played, TablesByName
 from chaosctl.play.data import SnapshotLog, tables_in
 from chaosctl.play.engine import Forecast, ShownRun
 from chaosctl.play.game import options_of
+from chaosctl.play.limits import DataUnseenError, UnseenTables
 from chaosctl.play.picture import exchange_words, recording_until, rows_between
 from chaosctl.play.rationing import ROWS_TO_MEASURE, ROWS_TO_SCAN, Rationed
 from chaosctl.recording.calls import Call, calls_of
 from chaosctl.recording.files.recorder import Rows
 from chaosctl.recording.files.stored_run import StoredExperiment, StoredRun
-from chaosctl.recording.recording import Recording
+from chaosctl.recording.recording import Recording, RunInfo
 from chaosctl.reports.details.anomalies import found_anomalies
 from chaosctl.reports.details.failed_requests import failures_text
 from chaosctl.reports.details.tables import overall_value
@@ -31,13 +34,18 @@ from chaosctl.reports.screen.clients import clients_clause
 from chaosctl.reports.screen.values import NOT_MEASURED, measured_text
 from chaosctl.reports.wording.formatting import join_nonempty
 from chaosctl.reports.wording.record_ids import call_with_id
+from chaosctl.runner.plan import Plan
 from chaosctl.runner.result import RunResult
+from chaosctl.runner.run import verdict_of
 from chaosctl.support.error_messages import converting_errors
 from chaosctl.support.errors import ChaosctlError
-from chaosctl.support.text import printable
+from chaosctl.support.text import as_sentence, printable
 
 MAX_ANSWERS = 3
 MAX_CARD_LINES = 3
+
+NOT_JUDGED_YET = "Lost writes may show only when you finish."
+"""On real processes, a card without an anomaly must not look like a pass."""
 
 
 class JudgedGame(NamedTuple):
@@ -50,22 +58,9 @@ class JudgedGame(NamedTuple):
 
     def forecast(self, now_ns: int) -> Forecast:
         """Return the verdict, with the answer that the screen of the finished game would have."""
-        run, verdict = _stored(self.run), self.run.verdict.verdict
-        final_tables = tables_in(self.snapshot_log.at(sys.maxsize)) if verdict == "fail" else {}
-        damage = tuple(anomaly.damage for anomaly in found_anomalies(run) if anomaly.check and anomaly.damage)
-        violation = brief_answer(run) if verdict == "fail" else ""
-        answer = join_nonempty(" ", answer_of(run, names_all_damage=True), *self._remarks(run))
-        return Forecast(now_ns, self.end_ns, verdict, answer, violation, final_tables, damage)
-
-    def _remarks(self, run: StoredRun) -> Iterator[str]:
-        """Yield a sentence for each metric that the challenge is about, because its harm may fail no check."""
-        pattern = self.run.plan.subject.pattern
-        if not (pattern and pattern.challenge):
-            return
-        for name, words in pattern.challenge.metrics.items():
-            measured = overall_value(run, name)
-            if measured and measured.value:
-                yield printable(f"{words[:1].upper()}{words[1:]}: {measured_text(run, name, measured)}.")
+        has_failed = self.run.verdict.verdict == "fail"
+        final_tables = tables_in(self.snapshot_log.at(sys.maxsize)) if has_failed else {}
+        return forecast_of(self.run.plan, _stored(self.run), now_ns, self.end_ns, final_tables)
 
     def column(self, without_faults: RunResult) -> dict[str, str]:
         """Return this game's column of a comparison: the texts for its anomaly, its downtime and its cost.
@@ -86,6 +81,54 @@ class JudgedGame(NamedTuple):
             costs.append(f"fault-free latency: {measured_text(healthy, 'latency-p50', latency)}")
         anomaly = "none" if self.run.verdict.verdict == "pass" else brief_answer(run)
         return {"violation": anomaly, "downtime": _downtime(run), "cost": printable("; ".join(costs))}
+
+
+def forecast_of(plan: Plan, run: StoredRun, now_ns: int, end_ns: int, final_tables: TablesByName) -> Forecast:
+    """Return the verdict of a judged run, with all the damage that the screen of that run lists."""
+    assert run.verdict, "it is judged"
+    verdict = run.verdict.verdict
+    damage = tuple(anomaly.damage for anomaly in found_anomalies(run) if anomaly.check and anomaly.damage)
+    violation = brief_answer(run) if verdict == "fail" else ""
+    answer = join_nonempty(" ", answer_of(run, names_all_damage=True), *_challenge_sentences(plan, run))
+    return Forecast(now_ns, end_ns, verdict, answer, violation, final_tables, damage)
+
+
+def damage_so_far(plan: Plan, info: RunInfo, rows: Rows, now_ns: int) -> Forecast | None:
+    """Return what the rows of a game on real processes already show to be wrong, or None.
+
+    The game is judged like a run that was interrupted now. That can prove a failure, but never a pass.
+    """
+    recording = recording_until(info, rows, now_ns)
+    recording.complete = False
+    recording.is_interrupted = True
+    metrics = measure_all(recording, plan.experiment.own_metrics)
+    result = RunResult(None, plan, recording, metrics, verdict_of(plan, recording, metrics), interrupted=True)
+    run = _stored(result)
+    # A check may wait for the final reads, although the stale reads that it forbids can already be counted.
+    forbidden = set()
+    for check in result.verdict.checks.values():
+        if check.anomaly and check.result != "pass":
+            forbidden.update(check.anomaly.counted_as)
+    anomalies = [each for each in found_anomalies(run) if each.check or each.counted_as in forbidden]
+    damage = tuple(each.damage for each in anomalies if each.damage)
+    findings = [printable(each.text) for each in damage]
+    if result.verdict.verdict == "fail":
+        findings.append(brief_answer(run))
+    if not findings:
+        return None
+    answer = as_sentence("; ".join(dict.fromkeys(findings)))
+    return Forecast(now_ns, now_ns, "fail", answer, findings[0], {}, damage)
+
+
+def _challenge_sentences(plan: Plan, run: StoredRun) -> Iterator[str]:
+    """Yield a sentence for each metric that the challenge is about, because its harm may fail no check."""
+    pattern = plan.subject.pattern
+    if not (pattern and pattern.challenge):
+        return
+    for name, words in pattern.challenge.metrics.items():
+        measured = overall_value(run, name)
+        if measured and measured.value:
+            yield printable(f"{words[:1].upper()}{words[1:]}: {measured_text(run, name, measured)}.")
 
 
 def _stored(result: RunResult) -> StoredRun:
@@ -148,29 +191,38 @@ def _client_card(view: ShownRun, now_ns: int, failures: str) -> ClientCard:
         )
         for call in calls[-MAX_ANSWERS:]
     ]
-    lines: list[CardLine] = []
     failed_requests = f"So far, {failures}." if failures else ""
-    pattern = view.plan.subject.pattern
-    if not (pattern and view.snapshots):
-        return ClientCard(answers, lines, failed_requests=failed_requests)
-
-    played = _played(view, calls, now_ns)
-    is_met = False
-    try:
-        with converting_errors():
-            is_met = bool(pattern.challenge and pattern.challenge.is_met(played))
-            if pattern.client_card:
-                lines += [CardLine(printable(text), is_anomaly) for text, is_anomaly in pattern.client_card(played)]
-    except ChaosctlError as bug:  # A bug in the pattern's challenge or card must not end the game.
-        lines.append(CardLine(printable(f"cannot be shown: {bug}")))
+    is_met, lines = _view_of_pattern(view, calls, now_ns)
     lines.sort(key=lambda line: not line.is_anomaly)  # Anomalies come first.
     if view.forecast:
-        lines = _in_line_with(view.forecast, lines)
+        lines = _in_line_with(view.forecast, lines, "In the end" if view.info.setup.is_simulated else "Found")
+    elif not view.info.setup.is_simulated:
+        lines.insert(0, CardLine(NOT_JUDGED_YET))
     room = MAX_CARD_LINES - 1 if failed_requests else MAX_CARD_LINES
     return ClientCard(answers, lines[:room], is_met, failed_requests)
 
 
-def _in_line_with(forecast: Forecast, lines: list[CardLine]) -> list[CardLine]:
+def _view_of_pattern(view: ShownRun, calls: Sequence[Call], now_ns: int) -> tuple[bool, list[CardLine]]:
+    """Return whether the pattern's challenge is met, and the lines of its card, as far as the game can tell."""
+    is_met = False
+    lines: list[CardLine] = []
+    pattern = view.plan.subject.pattern
+    if pattern is None or (view.info.setup.is_simulated and not view.snapshots):
+        return is_met, lines
+    played = _played(view, calls, now_ns)
+    try:
+        with converting_errors():
+            with suppress(DataUnseenError):
+                is_met = bool(pattern.challenge and pattern.challenge.is_met(played))
+            with suppress(DataUnseenError):
+                for text, is_anomaly in pattern.client_card(played) if pattern.client_card else ():
+                    lines.append(CardLine(printable(text), is_anomaly))
+    except ChaosctlError as bug:  # A bug in the pattern's challenge or card must not end the game.
+        lines.append(CardLine(printable(f"cannot be shown: {bug}")))
+    return is_met, lines
+
+
+def _in_line_with(forecast: Forecast, lines: list[CardLine], when: str) -> list[CardLine]:
     """Return the lines of a card that is red exactly if the forecast is, and then names the same violation.
 
     The card tells the present, and some damage shows only when the faults heal.
@@ -179,7 +231,7 @@ def _in_line_with(forecast: Forecast, lines: list[CardLine]) -> list[CardLine]:
         return [line._replace(is_anomaly=False) for line in lines]
     if any(line.is_anomaly and forecast.violation in line.text for line in lines):
         return lines
-    in_the_end = CardLine(f"In the end: {forecast.violation}.", is_anomaly=True)
+    in_the_end = CardLine(f"{when}: {forecast.violation}.", is_anomaly=True)
     return sorted([*lines[:1], in_the_end, *lines[1:]], key=lambda line: not line.is_anomaly)
 
 
@@ -188,7 +240,9 @@ def _played(view: ShownRun, calls: Sequence[Call], now_ns: int) -> Played:
     final_tables = view.forecast.final_tables if view.forecast else {}
     damage = view.forecast.damage if view.forecast else ()
     choices = [quorum[-1] for quorum in first_choices(Recording(view.info, events=events))]
-    tables = tables_in(view.snapshots)
+    tables: TablesByName = tables_in(view.snapshots)
+    if not view.info.setup.is_simulated:
+        tables = final_tables = UnseenTables()
     return Played(now_ns, options_of(view.plan), calls, events, tables, final_tables, damage, choices)
 
 

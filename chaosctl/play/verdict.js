@@ -7,11 +7,17 @@ function hint() {
   return "Try this: isolate a node for a while, and watch whether its requests succeed.";
 }
 
+// On real processes, nothing is foreseen: the page has only what the checks have found so far.
+function headline(verdict) {
+  if (!setup.speeds.length) return frame.is_over ? `${verdict.toUpperCase()}. ` : "Found so far: ";
+  return `If you ${frame.faults.length ? "heal and " : ""}finish: ${verdict.toUpperCase()}. `;
+}
+
 function drawForecast(line) {
   line.className = frame.forecast?.verdict ?? "";
   if (frame.forecast) {
     const { verdict, answer } = frame.forecast;
-    add(line, "b", {}, `If you ${frame.faults.length ? "heal and " : ""}finish: ${verdict.toUpperCase()}. `);
+    add(line, "b", {}, headline(verdict));
     add(line, "span", {}, answer);
   } else if (frame.has_moves && setup.speeds.length) {
     line.textContent = "Computing the verdict ...";
