@@ -97,6 +97,7 @@ async function main() {
   foldMoves();
   await fetchFrame();
   drawClient();
+  const isReloadOfResult = Boolean(frame.result);
   await restoreView();
   listen();
   drawFlights();
@@ -110,7 +111,7 @@ async function main() {
   }
   await cacheLastFrame();
   drawResult(frame.result);
-  await post("seen");
+  if (!isReloadOfResult) await post("seen");
 }
 
 main();

@@ -8,7 +8,7 @@ const countOfMoves = (count, kind = "") => `${count} ${kind}${count === 1 ? "mov
 
 function warningOfDroppedMoves() {
   if (frame.later_moves) {
-    return `You are before ${countOfMoves(frame.later_moves, "later ")}. A new move drops the later moves, and Undo brings them back.`;
+    return `You have gone back before ${countOfMoves(frame.later_moves, "later ")}. A new move drops the later moves, and Undo brings them back.`;
   }
   return frame.dropped_moves ? `You have dropped ${countOfMoves(frame.dropped_moves)}. Undo brings back what you dropped.` : "";
 }

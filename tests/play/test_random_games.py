@@ -10,9 +10,6 @@ from tests.play.player import Page, playing, wait_for
 
 pytestmark = [pytest.mark.processes, pytest.mark.usefixtures("no_errors_in_the_console")]
 
-TURNS = 2
-"""How often the player does each of the things in `RandomPlayer.play`."""
-
 
 class RandomPlayer:
     """Plays with time stopped, so that the speed of the machine does not change what it does."""
@@ -21,9 +18,9 @@ class RandomPlayer:
         self.page = page
         self.chance = random.Random(seed)
 
-    def play(self):
+    def play(self, rounds):
         deeds = [self.move, self.move, self.send, self.go_back, self.undo, self.reload, self.switch_design, self.drop]
-        for deed in self.chance.sample(deeds * TURNS, len(deeds) * TURNS):
+        for deed in self.chance.sample(deeds * rounds, len(deeds) * rounds):
             deed()
             self.settle()
 
@@ -90,17 +87,17 @@ class RandomPlayer:
         self.page.press("n" * self.chance.choice([0, 3, 20]))
 
 
-@pytest.mark.rows(ci={"pattern": ["outbox"], "ends_in_other_design": [True]})
+@pytest.mark.rows(ci={"pattern": ["outbox"], "rounds": [1]})
 @pytest.mark.thorough
-@pytest.mark.parametrize("ends_in_other_design", [False, True])
+@pytest.mark.parametrize(("rounds", "ends_in_other_design"), [(1, True), (2, False)])
 @pytest.mark.parametrize("pattern", HINTS)
-def test_the_saved_file_has_the_verdict_of_the_banner(pattern, ends_in_other_design, browser):
+def test_the_saved_file_has_the_verdict_of_the_banner(pattern, rounds, ends_in_other_design, browser):
     with playing(pattern) as player:
         page = Page(browser, player)
         page.click("#all-moves")
         page.follow(HINTS[pattern].steps)  # Random moves alone would hardly make two designs differ.
-        someone = RandomPlayer(page, f"{pattern} {ends_in_other_design}")
-        someone.play()
+        someone = RandomPlayer(page, f"{pattern} {rounds}")
+        someone.play(rounds)
         while not someone.settle()["has_moves"]:
             someone.move()
         if ends_in_other_design:

@@ -71,6 +71,19 @@ def test_undo_brings_back_an_armed_crash_that_had_struck_and_ended():
         assert engine.rows.faults == before != []
 
 
+@pytest.mark.thorough
+def test_an_armed_crash_ends_at_its_move_even_if_the_load_makes_it_strike_earlier():
+    with simulating("two-phase-commit") as engine:
+        go_to(engine, 2000)
+        arm = PlayerCommand("arm", ["n1"], "message vote")
+        play(engine, [arm, 500, transfer("n1"), 200, PlayerCommand("heal"), 100])
+        engine.control(PlaybackControl("load-on"))
+        wait_for_verdict(engine)
+        play(engine, [0])
+        [healed_ns] = [row.time for row in engine.rows.faults if row.phase == "healed"]
+        assert 0 <= healed_ns - engine.game.moves[-1].time_ns < NS_PER_MS
+
+
 def test_each_step_back_undoes_a_step():
     with simulating("paxos") as engine:
         go_to(engine, 2000)
