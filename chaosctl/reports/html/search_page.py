@@ -1,7 +1,7 @@
 """The HTML page of `sweep`, `explore`, `verify` and a design review: the screen, its details, and links to runs."""
 
 from collections.abc import Iterator
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 
 import msgspec
@@ -42,9 +42,10 @@ def search_page(search: FinishedSearch) -> str:
     html = render_template(
         "search.html.j2",
         title=f"{screen.headline.label}: {screen.headline.name}",
-        screen=replace(screen, commands=screen.commands[:-1]),  # The last one prints what this page shows.
+        screen=screen,
         failed_seeds=failed_seeds,
         links=links,
+        roles=search.roles_of_runs(),
         notes=[*(note for note in whole.notes if note not in told), *(_whole_lists(document) if document else ())],
         table=whole.table if whole.table != screen.table else None,
     )

@@ -45,10 +45,9 @@ class Chart(NamedTuple):
         return [(self.y(value), limit_text(value, self.unit)) for value in values]
 
     def day_ticks(self) -> list[tuple[float, str, str]]:
-        """Return the x, the label and its anchor, for the oldest, the middle and the newest run."""
+        """Return the x, the label and its anchor, for the oldest and the newest run. More would overlap."""
         runs = self.trends.runs
-        anchors = {len(runs) // 2: "middle", 0: "start", len(runs) - 1: "end"}
-        return [(self.x(position), runs[position].day, anchor) for position, anchor in anchors.items()]
+        return [(LEFT, runs[0].day, "start"), (RIGHT, runs[-1].day, "end")]
 
 
 def chart_of(trends: Trends, row: TrendRow) -> Chart:

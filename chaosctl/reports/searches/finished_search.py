@@ -46,15 +46,25 @@ class FinishedSearch(NamedTuple):
 
     def kept_runs(self) -> list[Path]:
         """Return the folders of the runs that are worth a page, as far as they still exist."""
+        roles = self.roles_of_runs()
+        return [run for run in runs_of(self.folder) if run.name in roles]
+
+    def roles_of_runs(self) -> dict[str, str]:
+        """Return why the search has kept each run, by the name of its folder."""
+        roles = {}
         if verification := self._verification:
             sweep = verification["swarm"]
-            paths = [violation["run"]] if (violation := verification["counterexample"]) else []
+            if violation := verification["counterexample"]:
+                roles[violation["run"]] = "the counterexample, step by step"
         else:
             sweep = self._sweep
-            paths = [each["run"] for each in (sweep.get("shrunk"), sweep["worst"]) if each]
-        paths += [group["run"] for group in sweep["groups"]] if sweep else []
-        names = {Path(path).name for path in paths}
-        return [run for run in runs_of(self.folder) if run.name in names]
+            if shrunk := sweep.get("shrunk"):
+                roles[shrunk["run"]] = "the smallest experiment that still fails"
+            if worst := sweep["worst"]:
+                roles[worst["run"]] = "the worst run"
+        for group in sweep["groups"] if sweep else []:
+            roles.setdefault(group["run"], f"the first run that failed {group['violates']}")
+        return {Path(path).name: role for path, role in roles.items()}
 
     @property
     def runs_document(self) -> SweepDocument | None:

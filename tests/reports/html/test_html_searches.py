@@ -10,6 +10,7 @@ from chaosctl.cli.app import app
 from chaosctl.reports.html.compare_page import compare_page
 from chaosctl.search.compare.document import as_document
 from tests.conftest import SHORT_PAXOS
+from tests.legibility import flaws, screen
 from tests.reports.conftest import CUT_OFF
 from tests.search.compare.comparisons import comparison_of, make_result
 
@@ -25,6 +26,11 @@ workload = { rate = 10, timeout = "500ms" }
 faults = [{ name = "n1-crash", kind = "crash", target = "n1", duration = "30m", per_year = 4 }]
 designs.one.system.pattern = "single"
 designs.three.system.pattern = "quorum-register"
+"""
+
+ALL_METRICS = """
+const rows = [...document.querySelectorAll("#all-metrics tr")];
+return rows.map((row) => [...row.cells].map((cell) => (cell.querySelector("b") ?? cell).textContent));
 """
 
 
@@ -53,7 +59,13 @@ def test_comparison_has_table_and_plots(open_page_of):
     browser = open_page_of("compare", "--vary", "system.nodes=3,5,1", "--seeds", "6")
     assert any("nodes=5" in line.text for line in browser.find_elements(By.CSS_SELECTOR, ".gate .fail"))
     assert len(browser.find_elements(By.CSS_SELECTOR, ".lines .median")) >= 2
-    assert "messages-per-operation" in browser.find_element(By.ID, "all-metrics").text
+    headings, *rows = browser.execute_script(ALL_METRICS)
+    assert headings == ["", "nodes=3", "nodes=5", "nodes=1"]
+    [messages] = [row[1:] for row in rows if row[0] == "messages-per-operation"]
+    assert float(messages[2]) < float(messages[0]) < float(messages[1])
+    with screen(browser, 390, "dark"):
+        assert flaws(browser) == []
+        assert browser.execute_script(CUT_OFF) == []
 
     browser.find_elements(By.PARTIAL_LINK_TEXT, "seed")[1].click()
     assert "5 nodes" in browser.find_element(By.CLASS_NAME, "subtitle").text
@@ -64,7 +76,7 @@ def test_sixteen_variants_fit_1280_pixels(browser, tmp_path):
     file = tmp_path / "compare.html"
     file.write_text(compare_page(as_document(comparison), tmp_path), encoding="utf-8")
     browser.get(file.as_uri())
-    assert browser.execute_script(CUT_OFF) == []
+    assert flaws(browser) == []
     cells = browser.find_elements(By.CSS_SELECTOR, ".screen .numbers tbody td")
     assert [cell.text for cell in cells] == [f"{100_000 + number}/s" for number in range(16)]
 
@@ -91,7 +103,9 @@ def test_each_cell_of_a_review_opens_its_run_even_on_a_phone(open_page_of):
     browser.execute_cdp_cmd("Emulation.clearDeviceMetricsOverride", {})
     assert max(right_edges) <= phone["width"]
 
+    review_url = browser.current_url
     links = [link.get_attribute("href") for link in browser.find_elements(By.CSS_SELECTOR, "tbody td a")]
     for link, pattern in zip(links, ("single", "quorum-register"), strict=True):
         browser.get(link)
         assert browser.find_element(By.CLASS_NAME, "subtitle").text.startswith(pattern)
+        assert browser.find_elements(By.CSS_SELECTOR, "nav a")[1].get_attribute("href") == review_url

@@ -2,9 +2,11 @@
 
 import pytest
 from selenium import webdriver
+from selenium.webdriver import Keys
 from selenium.webdriver.common.by import By
 from selenium.webdriver.support.select import Select
 
+from tests.legibility import flaws, screen
 from tests.reports.service_logs import ACCESS_LOG, CAUSE, logged
 
 pytestmark = [pytest.mark.thorough, pytest.mark.xdist_group("browser")]
@@ -34,8 +36,8 @@ def test_logs_are_filtered_and_a_click_on_a_time_goes_there(open_page, store):
 
     chart = find("#tracks")
     browser.execute_script("arguments[0].scrollIntoView({ block: 'end' })", chart)
-    # The axis runs from 11 % to 99 % of the width, and the offset counts from the middle.
-    offset = round(chart.rect["width"] * (0.11 + 0.88 * 0.8 - 0.5))
+    axis = find(".time-plot .backdrop").rect
+    offset = round(axis["x"] + 0.8 * axis["width"] - chart.rect["x"] - chart.rect["width"] / 2)  # From the middle.
     webdriver.ActionChains(browser, duration=0).move_to_element_with_offset(chart, offset, 0).click().perform()
     assert browser.execute_script(CURSOR_IN_SIGHT) == pytest.approx(8, abs=0.05)
 
@@ -44,4 +46,39 @@ def test_logs_are_filtered_and_a_click_on_a_time_goes_there(open_page, store):
 
     Select(find("#logs select")).select_by_visible_text("n2")
     assert browser.execute_script(SHOWN_NODES) == "n2"
+    assert browser.get_log("browser") == []
+
+
+def test_filters_combine_and_need_no_mouse(open_page, store):
+    lines = [*ACCESS_LOG, CAUSE, (6000, "n3", "<b>Lag</b> -10+0 " + "x1" * 150), (6500, "n2", "lag -10+0 is over")]
+    browser = open_page(logged(store, lines))
+
+    def press(*keys):
+        webdriver.ActionChains(browser).send_keys(*keys).perform()
+
+    def count():
+        return int(browser.find_element(By.CSS_SELECTOR, "#logs output").text.split()[0])
+
+    browser.execute_script("document.querySelector('#logs [type=search]').focus()")
+    press("LAG", Keys.ARROW_LEFT, Keys.ARROW_RIGHT, "</b> -10+0")  # Elsewhere, these keys step and zoom.
+    assert (browser.execute_script(SHOWN_NODES), count()) == ("n3", 1)
+    with screen(browser, 390, "dark"):
+        assert flaws(browser) == []
+
+    press(Keys.BACKSPACE * len("</b> -10+0"))
+    assert count() == 2
+    press(Keys.TAB, "n2")
+    assert (browser.execute_script(SHOWN_NODES), count()) == ("n2", 1)
+    press(Keys.ARROW_UP)
+    assert count() == 0
+
+    browser.find_element(By.CSS_SELECTOR, ".quotes a").send_keys(Keys.ENTER)
+    assert browser.execute_script(CURSOR_IN_SIGHT) == 3
+    assert browser.switch_to.active_element == browser.find_element(By.CSS_SELECTOR, "#logs .rows")
+    assert count() == 3
+
+    browser.find_element(By.CSS_SELECTOR, "#logs [type=checkbox]").send_keys(Keys.SPACE)
+    assert count() == len(lines)
+    browser.find_element(By.CSS_SELECTOR, "[data-time-ns='7000000000'] .to-logs").send_keys(Keys.ENTER)
+    assert browser.execute_script(CURSOR_IN_SIGHT) == 7
     assert browser.get_log("browser") == []
