@@ -187,7 +187,7 @@ def test_a_chart_has_a_log_scale_only_for_values_that_span_a_factor_of_ten(rates
     for column, rate in zip(comparison.columns, rates, strict=True):
         column.label = label(str(rate), key="rate")
     page = compare_page(as_document(comparison), tmp_path)
-    left, middle, right = map(float, re.findall(r'<circle cx="([\d.]+)"', page))
+    left, middle, right = map(float, re.findall(r'<svg x="([\d.]+)%"', page))
     assert middle == pytest.approx((left + right) / 2)
     assert ("rate (log scale)" in page) == is_logarithmic
 
