@@ -65,6 +65,7 @@ def test_a_challenge_can_be_read_from_its_start_to_its_result(pattern, browser):
 def test_the_clients_card_grows_with_what_it_has_to_say(browser):
     with playing("two-phase-commit") as player:
         page = Page(browser, player)
+        page.click("#all-moves")
         page.follow([PlayerCommand("crash", ["n3"]), *[transfer("n1"), 600] * 4])
         assert_legible(browser)
 

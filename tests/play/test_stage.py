@@ -33,7 +33,7 @@ return {
 """
 """A script that draws a made-up picture, and returns the boxes of what is on the stage."""
 
-TAB, ENTER = "\ue004", "\ue007"  # WebDriver's keys.
+TAB, ENTER, ESCAPE = "\ue004", "\ue007", "\ue00c"  # WebDriver's keys.
 TYPES = ("vote", "append_entries", "request_pre_vote_reply", "a_message_with_a_very_long_name")
 
 
@@ -151,4 +151,6 @@ def test_keys_choose_a_node_and_open_a_message_which_keeps_the_focus_when_it_arr
         assert browser.switch_to.active_element == message
         press(browser, ENTER)
         page.wait_for_text("#message-title", "prepare, from n1")
+        press(browser, ESCAPE)
+        assert browser.switch_to.active_element == message
     browser.get("about:blank")
