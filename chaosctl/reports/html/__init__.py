@@ -3,7 +3,8 @@
 - page.py renders one run. tracks.py and plots.py supply its plot over time.
 - search_page.py and compare_page.py render the commands that make many runs.
 - index.py and trends.py render the overview of a results folder, and stamps.py ties each page to its result.
-- sequence.py, log.py, log_steps.py and states.py collect what templates/page.js draws as a sequence diagram.
+- sequence.py, log.py, log_steps.py, heartbeats.py and states.py collect what templates/diagram.js draws as a sequence
+  diagram. harms.py lists the lost writes and the stale reads.
 - The other modules compute the coordinates of SVG pictures.
 
 The markup is in templates/. Jinja escapes every value, because the tested programs write part of the text.

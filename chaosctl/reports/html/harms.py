@@ -4,7 +4,7 @@ They come from the functions that the metrics `lost-writes` and `stale-reads` co
 figure. A figure and a mark in the plot link to the `id` of a list or of an entry.
 
 Not every request has its messages in the page. `Figure.drawable` (sequence.py) tells which have, and templates get it
-as `drawable`.
+as `drawable`. The first entries of each list have, and the others name the command that prints their messages.
 """
 
 from collections.abc import Iterable, Iterator
@@ -15,8 +15,18 @@ from chaosctl.analysis.metrics.consistency import checked_reads, lost_writes
 from chaosctl.recording.calls import Call
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.recording import Recording
-from chaosctl.reports.details.tables import overall_value
+from chaosctl.recording.spans import Span
+from chaosctl.reports.details.anomalies import found_anomalies
+from chaosctl.reports.details.tables import overall_value, unit_of
+from chaosctl.reports.html.log import span_of
 from chaosctl.reports.sequence.excerpt.scope import calls_by_row
+from chaosctl.reports.sequence.words import answer_words, request_words
+from chaosctl.reports.wording.record_ids import call_with_id
+from chaosctl.reports.wording.threshold_text import threshold_text
+from chaosctl.support.text import printable
+
+MAX_DRAWN = 100
+"""How many entries of each list the page can draw."""
 
 
 class Harm(NamedTuple):
@@ -27,6 +37,12 @@ class Harm(NamedTuple):
     time_ns: int
     call: Call | None
     """None for a message that a broker has lost."""
+    text: str
+
+    @property
+    def span_ns(self) -> Span:
+        """When its messages were sent."""
+        return span_of(self.call) if self.call else (self.time_ns, self.time_ns)
 
 
 class HarmList(NamedTuple):
@@ -37,40 +53,70 @@ class HarmList(NamedTuple):
     entries: list[Harm]
     unidentified: int = 0
     """How many more the metric counts. A counter shows how many writes it lacks, but not which."""
+    is_lower_bound: bool = False
+
+    @property
+    def total(self) -> int:
+        return len(self.entries) + self.unidentified
+
+    @property
+    def drawn(self) -> list[Harm]:
+        """The entries whose messages the page should have."""
+        return self.entries[:MAX_DRAWN]
 
 
 def harms_of(run: StoredRun) -> list[HarmList]:
     """Return a list for each of the two metrics that is above 0."""
     lists = []
-    if _is_above_zero(run, "lost-writes"):
-        unidentified = lost_writes(run.recording).unidentified
-        lists.append(_numbered("lost-writes", _lost_writes(run.recording), unidentified))
-    if _is_above_zero(run, "stale-reads"):
-        lists.append(_numbered("stale-reads", _stale_reads(run.recording)))
+    lost, stale = overall_value(run, "lost-writes"), overall_value(run, "stale-reads")
+    if lost and lost.value:
+        entries = _numbered("lost-writes", _lost_writes(run.recording))
+        lists.append(HarmList("lost-writes", entries, lost_writes(run.recording).unidentified, lost.is_lower_bound))
+    if stale and stale.value:
+        lists.append(HarmList("stale-reads", _numbered("stale-reads", _stale_reads(run.recording))))
     return lists
+
+
+def links_to(lists: Iterable[HarmList], run: StoredRun) -> dict[str, str]:
+    """Return the ID of a list by each text that stands for its figure in a table: a metric, damage or a threshold."""
+    links = {each.id: each.id for each in lists}
+    metrics = set(links)
+    for anomaly in found_anomalies(run):
+        if anomaly.counted_as in metrics:
+            links[printable(anomaly.text)] = anomaly.counted_as
+    for threshold in run.verdict.thresholds if run.verdict else ():
+        if threshold.metric in metrics:
+            links[printable(threshold_text(threshold, unit_of(run, threshold.metric)))] = threshold.metric
+    return links
 
 
 class _Case(NamedTuple):
     time_ns: int
     call: Call | None
-
-
-def _is_above_zero(run: StoredRun, metric: str) -> bool:
-    measured = overall_value(run, metric)
-    return bool(measured and measured.value)
+    text: str
 
 
 def _lost_writes(recording: Recording) -> Iterator[_Case]:
     calls = calls_by_row(recording)
     for write in lost_writes(recording).writes:
-        yield _Case(write.time_ns, None if write.row_index is None else calls[write.row_index])
+        if write.row_index is None:
+            yield _Case(write.time_ns, None, printable(f"the broker acknowledged message {write.message}"))
+        else:
+            call = calls[write.row_index]
+            yield _Case(write.time_ns, call, _call_text(recording, call))
 
 
 def _stale_reads(recording: Recording) -> Iterator[_Case]:
-    return (_Case(read.call.ended_ns, read.call) for read in checked_reads(recording) if read.is_stale)
+    for call, is_stale in checked_reads(recording):
+        if is_stale:
+            yield _Case(call.ended_ns, call, _call_text(recording, call))
 
 
-def _numbered(metric: str, cases: Iterable[_Case], unidentified: int = 0) -> HarmList:
+def _call_text(recording: Recording, call: Call) -> str:
+    shown = call_with_id(recording, call)
+    return f"{printable(call.invoked.client)} to {printable(call.node)}: {request_words(shown)} → {answer_words(shown)}"
+
+
+def _numbered(metric: str, cases: Iterable[_Case]) -> list[Harm]:
     in_order = sorted(cases, key=attrgetter("time_ns"))
-    entries = [Harm(f"{metric}-{number}", case.time_ns, case.call) for number, case in enumerate(in_order, 1)]
-    return HarmList(metric, entries, unidentified)
+    return [Harm(f"{metric}-{number}", *case) for number, case in enumerate(in_order, 1)]

@@ -5,14 +5,16 @@ can choose: a click on a line of the timeline shows the steps around its time, a
 steps that the operation caused.
 
 A page has room for MAX_ROWS rows of the run's files. If a run has more, the log keeps an equal number of rows around
-the evidence, the faults and the lines of the timeline, with folds in between.
+the evidence, the faults and the lines of the timeline, with folds in between. Some operations must be drawn wherever
+they are, such as the first lost writes. If a fold cuts into one, the log also has all steps of that operation.
 log_steps.py turns the kept rows into arrows and notes.
 """
 
+from bisect import bisect_left
 from collections import deque
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
-from itertools import chain, islice
+from itertools import chain, groupby, islice
 from typing import NamedTuple
 
 from chaosctl.analysis.facts.request_flow import CLIENT
@@ -21,10 +23,13 @@ from chaosctl.recording.calls import Call
 from chaosctl.recording.files.log_parts import Focus
 from chaosctl.recording.recording import Recording, RunInfo
 from chaosctl.recording.records import Operation
-from chaosctl.reports.html.log_steps import steps_of_rows
+from chaosctl.recording.spans import Span, merge_spans
+from chaosctl.reports.html.log_steps import steps_of_operations, steps_of_rows
 from chaosctl.reports.sequence.diagram import Diagram
+from chaosctl.reports.sequence.excerpt.scope import calls_by_row
 from chaosctl.reports.sequence.of_run import whole_diagram
 from chaosctl.reports.sequence.steps import Step, join
+from chaosctl.reports.sequence.tracing import MAX_ENTRIES
 
 MAX_ROWS = 16_000
 """The most rows that a log holds. A message takes two. Drawing a row costs more CPU than simulating it did."""
@@ -43,24 +48,41 @@ class StepLog(NamedTuple):
 
     diagram: Diagram
     parts: list[list[Step] | LogFold]
-    outside: list[Step]
-    """The requests and answers that fall into a fold, but belong to an operation that the reader can click."""
+    outside: list[list[Step]]
+    """For some spans of time, the steps of the required operations that `parts` lacks, wholly or in part."""
     drawable: frozenset[int]
-    """The operations of which no row falls into a fold."""
+    """The operations that one of the parts or `outside` has from the request to the response."""
 
 
-def log_of(recording: Recording, times_ns: Sequence[int], clickable: Sequence[Call]) -> StepLog:
-    """Return the whole run, or if it is too long, what happened around these times. Raises BadInput for a bad file."""
-    chosen = _choose_rows(recording, times_ns)
-    parts: list[list[Step] | LogFold] = [
-        part if isinstance(part, LogFold) else join(steps_of_rows(recording, part)) for part in chosen
-    ]
-    outside = list(steps_of_rows(recording, _rows_in_folds(chosen, clickable)))
+def log_of(recording: Recording, times_ns: Sequence[int], required: Sequence[Call]) -> StepLog:
+    """Return the whole run, or if it is too long, what happened around these times and in the `required` calls.
+
+    Raises BadInput for a bad file.
+    """
+    parts: list[list[Step] | LogFold] = []
+    drawable: set[int] = set()
+    for part in _choose_rows(recording, times_ns):
+        if isinstance(part, LogFold):
+            parts.append(part)
+        else:
+            parts.append(join(steps_of_rows(recording, part)))
+            drawable |= _operations_within(recording, part)
+
+    missing = {call.invoked.index: call for call in required if call.invoked.index not in drawable}
+    outside = []
+    for rows in _rows_within(recording, [span_of(call) for call in missing.values()]):
+        operations = _operations_within(recording, rows) & missing.keys()
+        outside.append(join(steps_of_operations(recording, rows, operations)))
+        drawable |= operations
 
     inside = [part for part in parts if not isinstance(part, LogFold)]
-    names = _lifeline_names(chain(outside, *inside), recording.info)
-    drawable = frozenset(call.invoked.index for call in clickable) - {step.operation for step in outside}
-    return StepLog(whole_diagram(recording, names, (), _caption(recording.info)), parts, outside, drawable)
+    names = _lifeline_names(chain(*outside, *inside), recording.info)
+    return StepLog(whole_diagram(recording, names, (), _caption(recording.info)), parts, outside, frozenset(drawable))
+
+
+def span_of(call: Call) -> Span:
+    """Return the time of a call, and as much again: a node may respond first, and tell the other nodes afterwards."""
+    return call.sent_ns, call.ended_ns + (call.ended_ns - call.sent_ns)
 
 
 def _choose_rows(recording: Recording, times_ns: Sequence[int]) -> list[list[Row] | LogFold]:
@@ -114,14 +136,26 @@ def _leave_out_until(parts: list[list[Row] | LogFold], time_ns: int) -> None:
         parts.append(LogFold(time_ns, time_ns))
 
 
-def _rows_in_folds(parts: Sequence[list[Row] | LogFold], calls: Sequence[Call]) -> list[Operation]:
-    """Return the rows of these calls that no part has, in the order of the history."""
-    by_index = {row.index: row for row in chain.from_iterable(call.rows for call in calls)}
-    kept: set[int] = set()
-    for part in parts:
-        if not isinstance(part, LogFold):
-            kept.update(row.index for row in part if isinstance(row, Operation))
-    return [by_index[index] for index in sorted(by_index.keys() - kept)]
+def _operations_within(recording: Recording, rows: Sequence[Row]) -> set[int]:
+    """Return the operations that begin and end within these rows."""
+    indexes = {row.index for row in rows if isinstance(row, Operation)}
+    calls = calls_by_row(recording)
+    begun = [calls[index] for index in indexes if index in calls and calls[index].invoked.index == index]
+    return {call.invoked.index for call in begun if call.last.index in indexes}
+
+
+def _rows_within(recording: Recording, spans: Sequence[Span]) -> Iterator[list[Row]]:
+    """Yield the rows of each span, but no more than can be traced. Spans that overlap count as one."""
+    merged = merge_spans(spans)
+    if not merged:
+        return
+    ends_ns = [end_ns for _, end_ns in merged]
+    all_rows = rows_by_time(recording, Focus(merged))
+    for number, rows_until_end in groupby(all_rows, key=lambda row: bisect_left(ends_ns, row.time)):
+        if number == len(merged):
+            break
+        start_ns, _ = merged[number]
+        yield list(islice((row for row in rows_until_end if row.time >= start_ns), MAX_ENTRIES))
 
 
 def _lifeline_names(steps: Iterable[Step], info: RunInfo) -> list[str]:

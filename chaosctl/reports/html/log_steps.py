@@ -3,7 +3,7 @@
 Each step names the operation that caused it, if that is known, so that the page can draw one operation alone.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Sequence, Set
 from dataclasses import replace
 
 from chaosctl.analysis.facts.request_flow import CLIENT
@@ -14,12 +14,13 @@ from chaosctl.node.messages import RUNNER
 from chaosctl.recording.calls import Call
 from chaosctl.recording.recording import Recording, cached_per_recording
 from chaosctl.recording.records import NOT_SENT, EventRow, MessageRow, Operation
+from chaosctl.reports.html.heartbeats import heartbeats_among
 from chaosctl.reports.sequence.arrows import IGNORED, accepted_replies, answer_step, message_arrow, with_fate_of
 from chaosctl.reports.sequence.excerpt.excerpt import Excerpt
 from chaosctl.reports.sequence.excerpt.logs import ExcerptLogs
 from chaosctl.reports.sequence.excerpt.scope import ExcerptScope, calls_by_row
 from chaosctl.reports.sequence.notes import Notes, event_note, is_notable
-from chaosctl.reports.sequence.steps import Arrow, Note, Step
+from chaosctl.reports.sequence.steps import Arrow, Note, Step, changes_situation
 from chaosctl.reports.sequence.threads import Delivered, Emitted, Entry, TracedMessage, operation_of
 from chaosctl.reports.sequence.tracing import entries_between
 from chaosctl.reports.sequence.words import answer_words, sent_words, words_for
@@ -29,6 +30,23 @@ from chaosctl.support.units import END_OF_TIME
 
 def steps_of_rows(recording: Recording, rows: Sequence[Row]) -> Iterator[Step]:
     """Yield the steps that show these rows of the recording."""
+    entries = _entries_of(recording, rows)
+    steps = _Steps(recording, entries)
+    for entry in entries:
+        yield from steps.of(entry)
+
+
+def steps_of_operations(recording: Recording, rows: Sequence[Row], operations: Set[int]) -> Iterator[Step]:
+    """Like `steps_of_rows`, but yield only what these operations have caused, the faults and the changes of leader."""
+    entries = _entries_of(recording, rows)
+    steps = _Steps(recording, entries)
+    for entry in entries:
+        # To word a step takes longer than to trace it, and most are those of other operations.
+        if isinstance(entry, FaultRow | Emitted) or steps.operation_behind(entry) in operations:
+            yield from (step for step in steps.of(entry) if step.operation in operations or changes_situation(step))
+
+
+def _entries_of(recording: Recording, rows: Sequence[Row]) -> list[Entry]:
     shortened = Recording(
         recording.info,
         operations=[row for row in rows if isinstance(row, Operation)],
@@ -36,10 +54,7 @@ def steps_of_rows(recording: Recording, rows: Sequence[Row]) -> Iterator[Step]:
         faults=[row for row in rows if isinstance(row, FaultRow)],
         messages=lambda: (row for row in rows if isinstance(row, MessageRow)),
     )
-    entries = entries_between(shortened, -END_OF_TIME, END_OF_TIME, may_skip=False)
-    steps = _Steps(recording, entries)
-    for entry in entries:
-        yield from steps.of(entry)
+    return entries_between(shortened, -END_OF_TIME, END_OF_TIME, may_skip=False)
 
 
 class _Steps:
@@ -50,8 +65,9 @@ class _Steps:
     """
 
     def __init__(self, recording: Recording, entries: Sequence[Entry]) -> None:
+        self._recording = recording
         self._info = recording.info
-        self._calls = {row: call_with_id(recording, call) for row, call in calls_by_row(recording).items()}
+        self._calls = calls_by_row(recording)
         self._clients = _clients(recording)
         # `Notes` works on an excerpt, so we give it one that spans all time.
         scope = ExcerptScope(-END_OF_TIME, END_OF_TIME, faults=[])
@@ -61,13 +77,14 @@ class _Steps:
         self._operation_by_exchange = _operations_by_exchange(logs)
         self._requests = {message.thread: message for message in logs.messages if message.sender in self._clients}
         self._replies = accepted_replies(logs.messages, self._calls)
+        self._heartbeats = heartbeats_among(logs.messages, recording.info)
 
     def of(self, entry: Entry) -> Iterator[Step]:
         match entry:
             case Operation(type="invoke") if entry.index in self._calls:
-                yield self._of_invocation(self._calls[entry.index])
+                yield self._of_invocation(call_with_id(self._recording, self._calls[entry.index]))
             case Operation() if entry.index in self._calls:
-                call = self._calls[entry.index]
+                call = call_with_id(self._recording, self._calls[entry.index])
                 yield answer_step(call, self._replies.get(call.invoked.index), CLIENT, answer_words(call))
             case TracedMessage() if self._is_drawn(entry):
                 yield self._of_message(entry)
@@ -80,6 +97,15 @@ class _Steps:
                 yield from self._notes.of_fault(entry)
             case Emitted():
                 yield from self._of_event(entry)
+
+    def operation_behind(self, entry: Operation | TracedMessage | Delivered) -> int | None:
+        if isinstance(entry, Operation):
+            call = self._calls.get(entry.index)
+            return call.invoked.index if call else None
+        message = entry.message if isinstance(entry, Delivered) else entry
+        if message.row.connection > 0:  # Only the connections of an application have numbers.
+            return self._operation_by_exchange.get((message.row.connection, message.row.exchange))
+        return operation_of(message.thread)
 
     def _of_invocation(self, call: Call) -> Step:
         """Return the arrow of a request, or a note if the request was not sent."""
@@ -99,14 +125,13 @@ class _Steps:
         return row.process != row.dest and not is_of_operation
 
     def _of_message(self, message: TracedMessage) -> Arrow:
-        row, thread = message.row, message.thread
+        row, operation = message.row, self.operation_behind(message)
         arrow = message_arrow(message, self._info)
         if row.dest in self._clients:
             arrow = replace(arrow, receivers=(CLIENT,))
-        if row.connection > 0:  # Only the connections of an application have numbers.
-            thread = self._operation_by_exchange.get((row.connection, row.exchange))
+        if row.connection > 0:
             arrow = replace(arrow, label=words_for(row.type, message.fields, caption=row.type))
-        arrow = replace(arrow, is_periodic=message.is_periodic and thread is None, operation=operation_of(thread))
+        arrow = replace(arrow, is_periodic=message in self._heartbeats and operation is None, operation=operation)
         return _with_fate(arrow, message)
 
     def _of_event(self, event: Emitted) -> Iterator[Note]:

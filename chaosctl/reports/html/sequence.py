@@ -1,7 +1,7 @@
-"""The data from which templates/page.js draws a sequence diagram. The browser lays it out, to fit any screen.
+"""The data from which templates/diagram.js draws a sequence diagram. The browser lays it out, to fit any screen.
 
 A page has up to two diagrams. The *first diagram* has a few chosen steps, and a terminal shows it too. The *log*
-(log.py) has all steps, and the reader picks parts of it. page.js gets each as the JSON of a `_PageDiagram`.
+(log.py) has all steps, and the reader picks parts of it. diagram.js gets each as the JSON of a `_PageDiagram`.
 
 Both diagrams have rows of the kind "fold". In the first diagram, a fold is a `_PageRow` that holds the steps between
 two chosen ones, `folded` until the reader opens it. Steps that do not fit the page at all, in a long fold or in the
@@ -10,7 +10,7 @@ log, become a `_MissingRows`, which only names the command that prints them.
 
 import base64
 import gzip
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Sequence, Set
 from dataclasses import replace
 from typing import Any, NamedTuple
 
@@ -23,6 +23,7 @@ from chaosctl.recording.recording import Recording
 from chaosctl.reports.html.log import LogFold, StepLog, log_of
 from chaosctl.reports.html.states import NO_STATES, States, states_at, transaction_of
 from chaosctl.reports.sequence.diagram import Diagram, DiagramRow
+from chaosctl.reports.sequence.excerpt.scope import calls_by_row
 from chaosctl.reports.sequence.of_run import diagram_of
 from chaosctl.reports.sequence.request import diagram_of_request
 from chaosctl.reports.sequence.steps import Arrow, Note, Step
@@ -74,6 +75,7 @@ class _PageRow(msgspec.Struct, omit_defaults=True):
     statuses: str
     """A letter per lifeline: the initial of running, leader, paused or down."""
     operation: int | None = None
+    """The operation that caused it, if the page can draw that."""
     is_split: bool = False
     """Whether the row draws the *wall*, the line between the two sides of a partition."""
     acted_ns: dict[str, int] = {}
@@ -87,7 +89,7 @@ class _PageRow(msgspec.Struct, omit_defaults=True):
     folded: "list[_PageRow | _MissingRows]" = []
     """The hidden rows that a fold stands for."""
     is_outside: bool = False
-    """Whether the row lies in a fold of the log, and is drawn only with its operation."""
+    """Whether the row is of `StepLog.outside`, and so is drawn only with an operation."""
 
 
 class _PageDiagram(msgspec.Struct, omit_defaults=True):
@@ -102,21 +104,23 @@ class _PageDiagram(msgspec.Struct, omit_defaults=True):
     """For the log, the command that prints it as text."""
 
 
-def figure_of_run(run: StoredRun, times_ns: Sequence[int], clickable: Sequence[Call]) -> Figure | None:
+def figure_of_run(run: StoredRun, times_ns: Sequence[int], required: Sequence[Call]) -> Figure | None:
     """Return the first diagram and the log of a run, or None if there is nothing to draw.
 
-    Even if the log must be shortened, it covers `times_ns` and the `clickable` calls.
+    Even if the log must be shortened, it covers `times_ns`, the `required` calls and those of the first diagram.
     """
     diagram = diagram_of(run)
     if diagram is None:
         return None
     rows = list(_rows_with_folds(diagram, run))
     try:
-        first = _page_diagram(diagram, rows, run.recording)
         if diagram.is_whole:
-            return Figure(msgspec.to_builtins(first))
-        log = log_of(run.recording, times_ns, clickable)
-        whole = _page_diagram(log.diagram, list(_rows_of_log(log, run)), run.recording)
+            return Figure(msgspec.to_builtins(_page_diagram(diagram, rows, run.recording)))
+        calls = calls_by_row(run.recording)
+        shown = [calls[row.operation] for row in rows if row.operation in calls]
+        log = log_of(run.recording, times_ns, [*required, *shown])
+        first = _page_diagram(diagram, rows, run.recording, log.drawable)
+        whole = _page_diagram(log.diagram, list(_rows_of_log(log, run)), run.recording, log.drawable)
     except BadInput as error:  # A damaged log must not hide the verdict. The report lists it as a problem.
         run.recording.notes.append(str(error))
         return Figure(msgspec.to_builtins(_page_diagram(diagram, rows, recording=None)))
@@ -135,8 +139,14 @@ def figure_of_request(flow: RequestFlow) -> Figure | None:
 
 
 def _page_diagram(
-    diagram: Diagram, rows: Sequence[_PageRow | _MissingRows], recording: Recording | None
+    diagram: Diagram,
+    rows: Sequence[_PageRow | _MissingRows],
+    recording: Recording | None,
+    drawable: Set[int] = frozenset(),
 ) -> _PageDiagram:
+    for row in _unfolded(rows):
+        if row.operation not in drawable:
+            row.operation = None
     return _PageDiagram(
         lifelines=[
             _PageLifeline(printable(lifeline.label), printable(", ".join(lifeline.roles)), lifeline.is_client)
@@ -187,9 +197,10 @@ def _rows_of_log(log: StepLog, run: StoredRun) -> Iterator[_PageRow | _MissingRo
             yield _beyond_the_page(run, part.start_ns, part.end_ns)
         else:
             yield from _rows_of_steps(log, part)
-    for row in _rows_of_steps(log, log.outside):
-        row.is_outside = True
-        yield row
+    for steps in log.outside:
+        for row in _rows_of_steps(log, steps):
+            row.is_outside = True
+            yield row
 
 
 def _rows_of_steps(log: StepLog, steps: Sequence[Step]) -> Iterator[_PageRow]:

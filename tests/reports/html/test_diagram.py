@@ -2,6 +2,7 @@
 
 import re
 import shlex
+from collections import Counter
 
 import pytest
 from selenium import webdriver
@@ -14,6 +15,7 @@ from chaosctl.node.event import LOG_ENTRY
 from chaosctl.reports.html import log
 from chaosctl.reports.screen.of_run import screen_of
 from tests.analysis.metrics.run_builder import RunBuilder
+from tests.legibility import WIDTHS, flaws, screen
 from tests.waiting import wait_until
 
 pytestmark = [pytest.mark.thorough, pytest.mark.xdist_group("browser")]
@@ -36,10 +38,11 @@ def texts(browser, selector=".step"):
 
 
 def step_through(browser):
-    """Press a key for each row, without a click first. Return the cells, and the marked ones, after each."""
+    """Give the diagram the focus, and press a key for each row. Return the cells, and the marked ones, after each."""
+    browser.execute_script("document.querySelector('.stepper .wide').focus()")
     tables = []
     for _ in texts(browser):
-        webdriver.ActionChains(browser, duration=0).send_keys(Keys.ARROW_RIGHT).perform()
+        webdriver.ActionChains(browser, duration=0).send_keys(Keys.ARROW_DOWN).perform()
         tables.append(browser.execute_script(TABLE))
     return tables
 
@@ -183,9 +186,88 @@ def test_beyond_its_bound_a_page_names_a_command_that_shows_the_rest(open_page, 
     assert len(drawn) <= 20
     assert before | drawn | after == set(range(200))
 
-    request, _answer = draw(browser, "#operations [data-operation^='398 ']")
-    assert request == "write 199"
-    assert list(map(written_in, texts(browser, ".fold"))) == [{199}]
+    zoom(browser, {"fromNs": 1_500_000_000, "toNs": 1_519_000_000})
+    assert not texts(browser)
+    assert list(map(written_in, texts(browser, ".fold"))) == [{150, 151}]
+
+    points = browser.find_elements(By.CSS_SELECTOR, "#operations [data-operation]")
+    assert 0 < len(points) < 200
+    for point in points:
+        number = int(point.get_attribute("data-operation").split()[0]) // 2
+        browser.execute_script("arguments[0].dispatchEvent(new MouseEvent('click', {bubbles: true}))", point)
+        wait_until(lambda number=number: texts(browser, ".is-arrow, .fold") == [f"write {number}", f"ok: {number}"])
+
+
+def zoom(browser, detail):
+    title = browser.find_element(By.CLASS_NAME, "title")
+    before = title.text
+    browser.execute_script("document.dispatchEvent(new CustomEvent('zoom', {detail: arguments[0]}))", detail)
+    wait_until(lambda: title.text != before)
+
+
+def test_the_diagram_follows_a_zoom_there_and_back(open_page, store):
+    browser = open_page(store(with_many_writes(200)))
+    first = texts(browser)
+    zoom(browser, {"fromNs": 500_000_000, "toNs": 519_000_000})
+    assert texts(browser) == ["write 50", "ok: 50", "write 51", "ok: 51"]
+    zoom(browser, None)
+    assert texts(browser) == first
+
+
+def test_keys_act_only_on_a_diagram_with_the_focus_and_no_redraw_loses_it(open_page, store):
+    browser = open_page(store(with_many_writes(200)))
+
+    def press(key):
+        webdriver.ActionChains(browser, duration=0).send_keys(key).perform()
+
+    def has_focus(selector):
+        return browser.execute_script("return document.activeElement.matches(arguments[0])", selector)
+
+    browser.execute_script("document.querySelector('.stepper').scrollIntoView()")
+    press(Keys.ARROW_RIGHT)
+    assert not texts(browser, ".current")
+
+    draw(browser, "[data-time='1006000000']")
+    browser.execute_script("document.querySelector('.fold[role]').focus()")
+    with screen(browser, 640):
+        assert has_focus(".fold")
+    press(Keys.ENTER)
+    press(Keys.ARROW_DOWN)
+    assert texts(browser, ".current")
+    for action in ("operation", "first"):  # Each hides its own button.
+        browser.find_element(By.CSS_SELECTOR, f"[data-action={action}]").send_keys(Keys.ENTER)
+        wait_until(lambda: has_focus(".stepper .wide"))
+
+
+def test_hiding_heartbeats_keeps_replication_and_showing_them_keeps_open_folds(open_page, simulated):
+    browser = open_page(simulated("raft/crash"))
+    lines = browser.find_elements(By.CSS_SELECTOR, "[data-time]")
+    elected_ns = [line.get_attribute("data-time") for line in lines if "becomes leader" in line.text][-1]
+    draw(browser, f"[data-time='{elected_ns}']")
+    after_election = texts(browser, ".asked ~ .step")
+    first_commit = next(at for at, text in enumerate(after_election) if "commit" in text)
+    assert any(text.startswith("append entries") for text in after_election[:first_commit])
+
+    browser.find_elements(By.CSS_SELECTOR, ".fold[role]")[0].send_keys(Keys.ENTER)
+    without = texts(browser)
+    checkbox = browser.find_element(By.CSS_SELECTOR, ".heartbeats input")
+    checkbox.click()
+    assert Counter(texts(browser)) > Counter(without)
+    checkbox.click()
+    assert texts(browser) == without
+
+
+@pytest.mark.rows(ci=1)
+@pytest.mark.parametrize("theme", ["dark", "light"])
+@pytest.mark.parametrize("width", WIDTHS)
+@pytest.mark.parametrize("name", ["split-brain/no-quorum", "raft/crash"])
+def test_the_page_stays_legible_while_the_reader_steps(open_page, shipped, width, theme):
+    browser = open_page(shipped)
+    with screen(browser, width, theme):
+        draw(browser, "[data-time]")
+        assert flaws(browser) == []
+        browser.find_element(By.CSS_SELECTOR, "[data-action=step]").click()
+        assert flaws(browser, ignore=["faint"]) == [], "the rows after the current one fade on purpose"
 
 
 def test_a_phone_scrolls_the_diagram_and_not_the_page(open_page, store):
