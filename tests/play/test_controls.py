@@ -13,7 +13,7 @@ pytestmark = [pytest.mark.processes, pytest.mark.usefixtures("no_errors_in_the_c
 ENTER, ESCAPE, DOWN = "\ue007", "\ue00c", "\ue015"
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_a_game_is_played_with_the_keyboard_and_its_result_outlasts_the_process(browser):
     with playing("paxos") as player:
         page = Page(browser, player)
