@@ -1,6 +1,6 @@
 """Reports as one HTML file that needs no network, and is readable in light and dark, in print and by keyboard.
 
-- page.py renders one run. tracks.py and plots.py supply its plot over time.
+- page.py renders one run. tracks.py and plots.py supply its plots over time, which templates/zoom.js zooms.
 - search_page.py and compare_page.py render the commands that make many runs.
 - index.py and trends.py render the overview of a results folder, and stamps.py ties each page to its result.
 - sequence.py, log.py, log_steps.py, heartbeats.py and states.py collect what templates/diagram.js draws as a sequence
