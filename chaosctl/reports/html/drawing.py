@@ -45,7 +45,7 @@ def svg_picture(width: int, height: int, parts: Sequence[str]) -> str:
     size = f'width="{width}" height="{height}"'
     return (
         f'<svg xmlns="http://www.w3.org/2000/svg" {size} viewBox="0 0 {width} {height}" font-family="sans-serif" '
-        f'font-size="12" role="img"><rect {size} {paint(fill=GROUND)}/>{"".join(parts)}</svg>'
+        f'font-size="12" role="img"><rect class="background" {size} {paint(fill=GROUND)}/>{"".join(parts)}</svg>'
     )
 
 

@@ -5,12 +5,14 @@ from html import unescape
 
 import pytest
 from selenium.webdriver.common.by import By
+from selenium.webdriver.common.keys import Keys
 
 from chaosctl.analysis.findings.result import Rank
 from chaosctl.reports.html import page
 from chaosctl.reports.sequence.of_run import diagram_of
 from chaosctl.reports.timeline.by_fault import MAX_ENTRIES, fault_timeline_of
 from tests.analysis.metrics.run_builder import MS, RunBuilder
+from tests.legibility import flaws, screen
 from tests.reports.samples import HOSTILE_TEXT
 from tests.waiting import wait_until
 
@@ -158,3 +160,27 @@ def test_on_a_phone_the_diagram_scrolls_alone_and_a_time_draws_its_moment(browse
         assert browser.find_element(By.CSS_SELECTOR, ".sideways").is_displayed()
     finally:
         browser.execute_cdp_cmd("Emulation.clearDeviceMetricsOverride", {})
+
+
+@pytest.mark.thorough
+@pytest.mark.xdist_group("browser")
+@pytest.mark.parametrize(("width", "theme"), [(390, "dark"), (640, "light"), (1280, "dark")])
+def test_the_timeline_is_whole_and_legible_and_works_by_keyboard(browser, store, tmp_path, width, theme):
+    run = store(plan(), blaming_the_restart())
+    file = tmp_path / "page.html"
+    file.write_text(page.render(run), encoding="utf-8")
+    with screen(browser, width, theme):
+        browser.get(file.as_uri())
+        summaries = browser.find_elements(By.CSS_SELECTOR, ".fault-summary > summary")
+        for summary, entry in zip(summaries, fault_timeline_of(run).shown, strict=True):
+            assert all(cell in summary.text for cell in (*entry.cells, entry.length_text))
+
+        summaries[0].send_keys(Keys.ENTER, Keys.TAB, Keys.ENTER)
+        wait_until(lambda: "1.000 s" in browser.find_element(By.CSS_SELECTOR, ".stepper .title").text)
+        assert browser.switch_to.active_element.tag_name != "body"
+
+        browser.execute_script(
+            "document.querySelector('main').replaceChildren(arguments[0])",
+            browser.find_element(By.CLASS_NAME, "fault-timeline"),
+        )
+        assert flaws(browser) == []
