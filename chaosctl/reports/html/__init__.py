@@ -3,6 +3,7 @@
 - page.py renders one run. tracks.py and plots.py supply its plots over time, which templates/zoom.js zooms.
 - search_page.py and compare_page.py render the commands that make many runs.
 - index.py and trends.py render the overview of a results folder, and stamps.py ties each page to its result.
+- navigation.py links each page to the index and to its parent.
 - sequence.py, log.py, log_steps.py, heartbeats.py and states.py collect what templates/diagram.js draws as a sequence
   diagram. harms.py lists the lost writes and the stale reads.
 - The other modules compute the coordinates of SVG pictures.

@@ -72,7 +72,7 @@ def _pages_of(experiment: Path) -> Iterator[Path]:
 
 def _search_pages(experiment: Path) -> dict[Path, Path]:
     """Return the page of the search that has kept each run, by the folder of the run."""
-    pages = {}
+    pages: dict[Path, Path] = {}
     for file in search_files(experiment):
         page = file.with_suffix(".html")
         with suppress(ChaosctlError):  # The index reports a damaged search.

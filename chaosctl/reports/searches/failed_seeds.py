@@ -39,9 +39,9 @@ class FailedSeeds(NamedTuple):
     verdict: str
     """Either "fail", "unknown" or "error"."""
     name: str
-    count: int
+    seed_count: int
     seeds: Sequence[FailedSeed]
-    """Fewer than `count` if the comparison was stored without FAILED_SEEDS_FILE."""
+    """Fewer than `seed_count` if the comparison was stored without FAILED_SEEDS_FILE."""
     sweep_command: str = ""
     """Finds the missing seeds again."""
 
