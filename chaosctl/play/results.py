@@ -196,7 +196,7 @@ def _client_card(view: ShownRun, now_ns: int, failures: str) -> ClientCard:
     lines.sort(key=lambda line: not line.is_anomaly)  # Anomalies come first.
     if view.forecast:
         lines = _in_line_with(view.forecast, lines, "In the end" if view.info.setup.is_simulated else "Found")
-    elif not view.info.setup.is_simulated:
+    elif calls and not view.info.setup.is_simulated:
         lines.insert(0, CardLine(NOT_JUDGED_YET))
     room = MAX_CARD_LINES - 1 if failed_requests else MAX_CARD_LINES
     return ClientCard(answers, lines[:room], is_met, failed_requests)
