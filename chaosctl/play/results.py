@@ -105,7 +105,7 @@ def damage_so_far(plan: Plan, info: RunInfo, rows: Rows, now_ns: int) -> Forecas
     result = RunResult(None, plan, recording, metrics, verdict_of(plan, recording, metrics), interrupted=True)
     run = _stored(result)
     # A check may wait for the final reads, although the stale reads that it forbids can already be counted.
-    forbidden = set()
+    forbidden: set[str] = set()
     for check in result.verdict.checks.values():
         if check.anomaly and check.result != "pass":
             forbidden.update(check.anomaly.counted_as)
