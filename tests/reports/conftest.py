@@ -19,7 +19,9 @@ from tests.conftest import plan_of, text_of
 from tests.logs import renew_digests
 
 CUT_OFF = """
-const frames = [document.documentElement, ...document.querySelectorAll("main :is(div, section, table)")];
+// A label of a plot over time may stand beside the box of its bar or its tick.
+const boxes = document.querySelectorAll("main :is(div, section, table):not(.timeline *)");
+const frames = [document.documentElement, ...boxes];
 const scrolled = frames.filter((frame) => frame.clientWidth && frame.scrollWidth > frame.clientWidth + 1);
 const outside = [...document.querySelectorAll(":is(.wide, .scroll) text")].filter((text) => {
   const box = text.getBoundingClientRect(), frame = text.closest(".wide, .scroll").getBoundingClientRect();
