@@ -16,7 +16,7 @@ from chaosctl.recording.calls import Call, workload_calls
 from chaosctl.recording.recording import Recording, RunInfo
 from chaosctl.recording.spans import Span
 from chaosctl.reports.sequence.excerpt.scope import MARGIN_NS, ExcerptScope
-from chaosctl.reports.sequence.threads import Action, Emitted, Entry, TracedMessage
+from chaosctl.reports.sequence.threads import Action, Emitted, Entry, TracedMessage, work_id
 from chaosctl.reports.sequence.tracing import entries_within
 from chaosctl.reports.sequence.words import MAX_TRIGGER_NS
 from chaosctl.support.units import NS_PER_MS
@@ -109,18 +109,25 @@ def read_logs(
     calls = [*scope.evidence.calls.values(), *script]
     first_ns = min([scope.start_ns, *(call.invoked.time for call in calls)]) - MARGIN_NS
     last_ns = max([scope.end_ns + 2 * MARGIN_NS, scope.evidence.last_ns, *(call.ended_ns for call in calls)])
-    busy_spans = _spans_if_busy(recording, scope, first_ns, last_ns)
-    spans = list(busy_spans or [(first_ns, last_ns)])
     decisive = [(at_ns - SHORT_MARGIN_NS, at_ns + SHORT_MARGIN_NS) for at_ns in _decisive_times_ns(recording, scope)]
     for fault in scope.faults:  # For a fault before `first_ns`, read only the instants of its start and end.
         decisive += [(at_ns, at_ns + 1) for at_ns in (fault.start_ns, fault.end_ns) if at_ns < first_ns]
-    spans += [(each.time_ns - MARGIN_NS, each.time_ns + SHORT_MARGIN_NS) for each in scope.milestones]
+    spans = [(each.time_ns - MARGIN_NS, each.time_ns + SHORT_MARGIN_NS) for each in scope.milestones]
     if early:
         spans.append((min(call.invoked.time for call in early), early[-1].ended_ns + SHORT_MARGIN_NS))
-    entries = entries_within(recording, spans, decisive=decisive)
-    if busy_spans:  # A message that is on its way when a span ends would be drawn as arrived, but may have been lost.
-        entries = [entry for entry in entries if not _is_in_flight(entry)]
+
+    if busy_spans := _spans_if_busy(recording, scope, first_ns, last_ns):
+        entries = entries_within(recording, [*spans, *busy_spans], decisive=decisive)
+        if not any(_is_lost_work(recording.info, entry) for entry in entries):
+            # A message that is on its way when a span ends would be drawn as arrived, but may have been lost.
+            return ExcerptLogs(recording.info, scope, [entry for entry in entries if not _is_in_flight(entry)])
+    entries = entries_within(recording, [*spans, (first_ns, last_ns)], decisive=decisive)
     return ExcerptLogs(recording.info, scope, entries)
+
+
+def _is_lost_work(info: RunInfo, entry: Entry) -> bool:
+    """Return whether it is a lost message of a transaction or task, which may be retried long after any change."""
+    return isinstance(entry, TracedMessage) and bool(entry.lost_because) and bool(work_id(info, entry.fields))
 
 
 def _is_in_flight(entry: Entry) -> bool:
