@@ -137,6 +137,16 @@ class Recount:
         gone = [pair for pair, write in self.written().items() if write.outcome == "ok" and pair not in kept]
         return range(missing_count, max(missing_count, len(gone)) + 1)
 
+    def keys_back(self):
+        """Count the keys whose final read has a value that was acknowledged before a delete of the key began."""
+        written = self.written()
+        found = [written[pair] for read in self.final("read") if (pair := tuple(read.result)) in written]
+        deletes = self.ok("delete")
+        deleted = [
+            write for write in found for each in deletes if each.sent[0] == write.sent[0] and write.end < each.start
+        ]
+        return len({write.sent[0] for write in deleted})
+
     def stale_reads(self):
         reads = [read for read in self.ok("read", "txn", "balance") if not read.request.final]
         return sum(bool(self.missed_by(read)) for read in reads) + self.outdated_stock()
@@ -248,6 +258,7 @@ COUNTS = {
     "order sold twice": lambda run: run.sales_by(0).count(2),
     "unit oversold": lambda run: sum(max(0, sold - run.options["units"]) for sold in run.sales_by(1)),
     "read stale by more than (.*) s": Recount.outdated_stock,
+    "deleted key came back": Recount.keys_back,
     "read stale": Recount.stale_reads,
     "acknowledged write lost": Recount.lost_writes,
     "acknowledged write kept only by the acknowledging node": Recount.lost_writes,

@@ -121,8 +121,8 @@ FIGURES = {
     "orders/partition": [
         "A partition",
         r"client>n. order number",
-        r"n.>!n. reserve",
         "n.>client ok: status pending",
+        r"n.>!n. reserve",
         "The partition heals",
         "n.>n. reserve,",
         "n.>n5 charge",

@@ -26,7 +26,8 @@ from tests.mutants.mutant import installed
 from tests.mutants.table import MUTANTS
 from tests.reports.printed import unwrapped
 
-BROKEN = [name for name in EXPERIMENTS if "\nbroken = " in text_of(name)]
+TOO_LONG_TO_TRACE = ["raft-election/vote-counter"]  # Its recovery waits for election timeouts of up to 20 s.
+BROKEN = [name for name in EXPERIMENTS if "\nbroken = " in text_of(name) and name not in TOO_LONG_TO_TRACE]
 
 chaosctl = partial(CliRunner().invoke, app)
 
