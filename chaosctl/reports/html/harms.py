@@ -7,14 +7,14 @@ Not every request has its messages in the page. `Figure.drawable` (sequence.py) 
 as `drawable`. The first entries of each list have, and the others name the command that prints their messages.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from operator import attrgetter
 from typing import NamedTuple
 
 from chaosctl.analysis.metrics.consistency import checked_reads, lost_writes
 from chaosctl.recording.calls import Call
 from chaosctl.recording.files.stored_run import StoredRun
-from chaosctl.recording.recording import Recording
+from chaosctl.recording.recording import Recording, cached_per_recording
 from chaosctl.recording.spans import Span
 from chaosctl.reports.details.anomalies import found_anomalies
 from chaosctl.reports.details.tables import overall_value, unit_of
@@ -70,10 +70,10 @@ def harms_of(run: StoredRun) -> list[HarmList]:
     lists = []
     lost, stale = overall_value(run, "lost-writes"), overall_value(run, "stale-reads")
     if lost and lost.value:
-        entries = _numbered("lost-writes", _lost_writes(run.recording))
-        lists.append(HarmList("lost-writes", entries, lost_writes(run.recording).unidentified, lost.is_lower_bound))
+        unidentified = lost_writes(run.recording).unidentified
+        lists.append(HarmList("lost-writes", _lost_writes(run.recording), unidentified, lost.is_lower_bound))
     if stale and stale.value:
-        lists.append(HarmList("stale-reads", _numbered("stale-reads", _stale_reads(run.recording))))
+        lists.append(HarmList("stale-reads", _stale_reads(run.recording)))
     return lists
 
 
@@ -96,20 +96,23 @@ class _Case(NamedTuple):
     text: str
 
 
-def _lost_writes(recording: Recording) -> Iterator[_Case]:
+@cached_per_recording
+def _lost_writes(recording: Recording) -> list[Harm]:
     calls = calls_by_row(recording)
+    cases = []
     for write in lost_writes(recording).writes:
         if write.row_index is None:
-            yield _Case(write.time_ns, None, printable(f"the broker acknowledged message {write.message}"))
+            cases.append(_Case(write.time_ns, None, printable(f"the broker acknowledged message {write.message}")))
         else:
             call = calls[write.row_index]
-            yield _Case(write.time_ns, call, _call_text(recording, call))
+            cases.append(_Case(write.time_ns, call, _call_text(recording, call)))
+    return _numbered("lost-writes", cases)
 
 
-def _stale_reads(recording: Recording) -> Iterator[_Case]:
-    for call, is_stale in checked_reads(recording):
-        if is_stale:
-            yield _Case(call.ended_ns, call, _call_text(recording, call))
+@cached_per_recording
+def _stale_reads(recording: Recording) -> list[Harm]:
+    stale = [read.call for read in checked_reads(recording) if read.is_stale]
+    return _numbered("stale-reads", [_Case(call.ended_ns, call, _call_text(recording, call)) for call in stale])
 
 
 def _call_text(recording: Recording, call: Call) -> str:
