@@ -11,6 +11,7 @@ from typer.testing import CliRunner
 
 from chaosctl.cli.app import app
 from chaosctl.recording.semantics import Semantics
+from chaosctl.reports.details.anomalies import found_anomalies
 from chaosctl.reports.details.tables import overall_value
 from chaosctl.reports.html import harms, log, page
 from tests.analysis.metrics.run_builder import RunBuilder
@@ -61,6 +62,9 @@ def test_a_list_is_as_long_as_its_figure_which_links_to_it(shipped):
         assert all("<button" in entry for entry in listed[:100])
         assert all("--transcript" in entry for entry in listed[100:])
         assert (f'href="#{metric}"' in text) == (f'id="{metric}"' in text) == bool(count)
+    gate = re.search(r'<table class="gate">.*?</table>', text, re.DOTALL)[0]
+    if any(each.check and each.counted_as == "lost-writes" for each in found_anomalies(shipped)):
+        assert 'href="#lost-writes"' in gate
 
 
 def test_the_messages_that_a_broker_lost_are_named(store):
