@@ -6,7 +6,7 @@ until that vote comes, and then among the `active` until the player ends it. Its
 
 from collections.abc import Iterator, Sequence
 from itertools import product
-from typing import Any, NamedTuple
+from typing import Any, Literal, NamedTuple
 
 from chaosctl.experiment.values import TomlTable, duration_text
 from chaosctl.faults.wording import Names, name_nodes
@@ -47,18 +47,18 @@ class FaultMenu:
         self._plan = plan
         self._nodes = info.nodes
 
-    def fault_to_start(
+    def faults_to_start(
         self, command: PlayerCommand, active: list[PlayerFault], armed: list[PlayerFault]
-    ) -> PlayerFault:
+    ) -> list[PlayerFault]:
         if command.action == "drop-next":
-            return self._drop_next(command.name, command.nodes)
+            return [self._drop_next(command.name, command.nodes)]
         if command.action == "operate":
-            return self._operate(command.name, command.nodes, active)
+            return [self._operate(command.name, command.nodes, active)]
         if not command.nodes:
             raise MoveRefused("First click a node to select it.")
         if command.action in ("isolate", "cut", "split"):
-            return self._partition(command.action, command.nodes, active)
-        return self._node_fault(command, active, armed)
+            return [self._partition(command.action, command.nodes, active)]
+        return self._node_faults(command, active, armed)
 
     def _drop_next(self, name: str, nodes: list[str]) -> PlayerFault:
         if "message" not in self.steps.get(name, {}):
@@ -113,34 +113,33 @@ class FaultMenu:
             raise MoveRefused(f"{_nodes_are(nodes)} down, so no message would be lost.")
         return PlayerFault(_name(action, nodes), words, table, cuts=cuts)
 
-    def _node_fault(self, command: PlayerCommand, active: list[PlayerFault], armed: list[PlayerFault]) -> PlayerFault:
-        """Return the fault for "pause", "slow", "crash" or "arm"."""
+    def _node_faults(
+        self, command: PlayerCommand, active: list[PlayerFault], armed: list[PlayerFault]
+    ) -> list[PlayerFault]:
+        """Return the faults for "pause", "slow", "crash" or "arm". Each stopped node has its own, to restart alone."""
         action, nodes = command.action, command.nodes
         for state in BLOCKING_STATES[action]:
             if affected := [node for node in nodes if node in _nodes_in(state, active)]:
                 raise MoveRefused(f"{_nodes_are(affected)} {state} already.")
         if action == "pause":
-            table = {"kind": "pause", "target": _target(nodes)}
-            return PlayerFault(_name(action, nodes), f"{_nodes_are(nodes)} paused", table, "paused", frozenset(nodes))
+            return [_stop("pause", node, "paused") for node in nodes]
         if action == "slow":
             amount = duration_text(round(SLOW_S * self._plan.subject.timeouts.factor, 3))
             table = {"kind": "delay", "target": _target(nodes), "amount": amount}
             words = f"{_nodes_are(nodes)} slow by {amount}"
-            return PlayerFault(_name(action, nodes), words, table, "slow", frozenset(nodes))
-        return self._crash(command, armed)
-
-    def _crash(self, command: PlayerCommand, armed: list[PlayerFault]) -> PlayerFault:
-        """Return a crash that strikes at once, or for "arm", at the next step that the command names."""
-        nodes = command.nodes
+            return [PlayerFault(_name(action, nodes), words, table, "slow", frozenset(nodes))]
         if affected := [node for node in nodes if node in _nodes_in("down", armed)]:
             raise MoveRefused(f"A crash of {name_nodes(affected)} is already armed.")
-        table = {"kind": "crash", "target": _target(nodes)}
-        crash = PlayerFault(_name("crash", nodes), f"{_nodes_are(nodes)} down", table, "down", frozenset(nodes))
+        return [self._crash(command, node) for node in nodes]
+
+    def _crash(self, command: PlayerCommand, node: str) -> PlayerFault:
+        """Return a crash that strikes at once, or for "arm", at the next step that the command names."""
+        crash = _stop("crash", node, "down")
         if command.action == "crash":
             return crash
         if command.name not in self.steps:
             raise MoveRefused("First choose a step of the protocol.")
-        words = f"{name_nodes(nodes)} will crash at the next {command.name}"
+        words = f"{node} will crash at the next {command.name}"
         return crash._replace(table=crash.table | {"when": self.steps[command.name]}, armed_words=words)
 
 
@@ -153,7 +152,7 @@ def fault_to_drop(message_id: Any, now_ns: int, messages: Sequence[MessageRow]) 
     rows = [row for row in messages if row.id == message_id and row.time <= now_ns]
     # A second row means that the message has arrived, or is lost. And no fault can start before time 0.
     if len(rows) != 1 or rows[0].time <= 0:
-        raise MoveRefused("This message is not in flight. Rewind to drop it.")
+        raise MoveRefused("This message is not in flight. Step back to drop it.")
     [sent] = rows
     alike = [
         row.id
@@ -221,6 +220,12 @@ def _declared_commands(plan: Plan) -> Iterator[tuple[str, OperatorChoice]]:
                 if values:
                     keys["arguments"] = dict(zip(arguments, values, strict=True))
                 yield " ".join([name, *values]), OperatorChoice(keys, subject.placement[role_name])
+
+
+def _stop(kind: Action, node: str, state: Literal["down", "paused"]) -> PlayerFault:
+    return PlayerFault(
+        _name(kind, [node]), f"{node} is {state}", {"kind": kind, "target": node}, state, frozenset([node])
+    )
 
 
 def _nodes_in(state: str, faults: list[PlayerFault]) -> set[str]:

@@ -141,9 +141,9 @@ class Live(Engine):
 
     def move(self, command: PlayerCommand) -> None:
         self.require_start()
-        move = self.game.make_move(command, self.moves_until_ns, self.rows)
-        start = {"name": move.start.name, **move.start.table} if move.start else None
-        self._send(ChangeFaults(start, move.ends))
+        for move in self.game.make_move(command, self.moves_until_ns, self.rows):
+            start = {"name": move.start.name, **move.start.table} if move.start else None
+            self._send(ChangeFaults(start, move.ends))
 
     def control(self, control: PlaybackControl) -> None:  # noqa: ARG002 - none is possible.
         raise MoveRefused("Real processes run in real time. Only a simulation can pause, rewind and undo.")

@@ -76,7 +76,11 @@ class PlayerFault(NamedTuple):
 
 
 class Move(NamedTuple):
-    """Starts a fault, ends others, or adds to the script. Each move has a millisecond of its own."""
+    """Starts a fault, ends others, or adds to the script.
+
+    Each click has a millisecond of its own. A crash or a pause of several nodes is one `Move` for each of them in that
+    millisecond, so that the player can restart them one by one.
+    """
 
     time_ns: int
     start: PlayerFault | None

@@ -11,6 +11,6 @@ def test_a_command_of_two_roles_reaches_the_nodes_of_both(monkeypatch):
         monkeypatch.setattr(role, "operator_commands", {"flush": {}})
     menu = FaultMenu(plan, plan.describe_run(0, 0, is_simulated=True))
 
-    fault = menu.fault_to_start(PlayerCommand("operate", [], "flush"), active=[], armed=[])
+    [fault] = menu.faults_to_start(PlayerCommand("operate", [], "flush"), active=[], armed=[])
 
     assert fault.table["target"] == ["n1", "n2", "n3"]

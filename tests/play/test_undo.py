@@ -6,6 +6,7 @@ import pytest
 
 from chaosctl.play.engine import PlaybackControl
 from chaosctl.play.moves import PlayerCommand
+from chaosctl.play.picture import Painter
 from chaosctl.recording.files.stored_run import read_run
 from chaosctl.support.units import NS_PER_MS
 from tests.play.engines import go_to, simulating, try_remedy, wait_for_verdict
@@ -82,6 +83,19 @@ def test_an_armed_crash_ends_at_its_move_even_if_the_load_makes_it_strike_earlie
         play(engine, [0])
         [healed_ns] = [row.time for row in engine.rows.faults if row.phase == "healed"]
         assert 0 <= healed_ns - engine.game.moves[-1].time_ns < NS_PER_MS
+
+
+@pytest.mark.rows(quick=1)
+@pytest.mark.parametrize(("action", "status"), [("crash", "down"), ("pause", "paused")])
+def test_restart_restarts_only_the_chosen_nodes(action, status):
+    with simulating("paxos") as engine:
+        go_to(engine, 2000)
+        play(engine, [PlayerCommand(action, ["n2", "n3"]), 50, PlayerCommand("restart", ["n2"]), 200])
+        picture = Painter(engine.game.plan, engine.game.info).picture(engine.rows, engine.now_ns, engine.now_ns)
+        assert [node.status for node in picture.nodes] == ["running", "running", status]
+        for _ in range(2):
+            engine.control(PlaybackControl("undo"))
+        assert engine.game.moves == []
 
 
 def test_each_step_back_undoes_a_step():
