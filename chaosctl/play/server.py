@@ -30,6 +30,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 from chaosctl.play.engine import Engine, Forecast, PlaybackControl, RemedyComparison
+from chaosctl.play.limits import challenge_of, limits_of
 from chaosctl.play.moves import MoveRefused, PlayerCommand
 from chaosctl.play.picture import Painter, Picture
 from chaosctl.play.rationing import ROWS_TO_SCAN, Rationed
@@ -97,6 +98,8 @@ class GameSetup(msgspec.Struct):
     commands: list[str]
     """The labels of the operator's commands."""
     challenge: ShownChallenge | None
+    limits: str
+    """What the page cannot show or do on real processes."""
     nodes: tuple[str, ...]
     has_leader: bool
     span_ns: int
@@ -222,9 +225,7 @@ class GameServer(ThreadingHTTPServer):
         game = self._engine.game
         experiment = game.plan.experiment
         pattern = game.plan.subject.pattern
-        challenge = None
-        if pattern and pattern.challenge and game.is_simulated:
-            challenge = msgspec.convert(pattern.challenge._asdict(), ShownChallenge)
+        challenge = challenge_of(game)
         return GameSetup(
             name=printable(experiment.system.subject),
             system=printable(experiment.system.text()),
@@ -232,7 +233,8 @@ class GameServer(ThreadingHTTPServer):
             speeds=SPEEDS if game.is_simulated else (),
             steps=list(game.menu.steps),
             commands=list(game.menu.commands),
-            challenge=challenge,
+            challenge=msgspec.convert(challenge._asdict(), ShownChallenge) if challenge else None,
+            limits=limits_of(game),
             nodes=tuple(game.info.nodes),
             has_leader=game.info.leader_event is not None,
             span_ns=self._span_ns,

@@ -23,7 +23,7 @@ function drawForecast(line) {
     line.textContent = "Computing the verdict ...";
   } else {
     const when = setup.speeds.length ? "After each move, this line says" : "When you finish, chaosctl says";
-    line.textContent = `${hint()} ${when} whether the system's guarantees held. A game lasts at most ${setup.max_length_ns / 1e9} s on its clock.`;
+    line.textContent = `${hint()} ${when} whether the system's guarantees held. ${setup.limits} A game lasts at most ${setup.max_length_ns / 1e9} s on its clock.`;
   }
 }
 
