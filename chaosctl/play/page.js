@@ -1,6 +1,7 @@
 // The page of a game. It asks for frames (server.py), and has the other scripts draw them:
-// cluster.js the nodes and messages, data.js what they hold, past.js the timeline, verdict.js how the game turns out,
-// and designs.js the other designs. controls.js sends the player's moves, with keys.js, focus.js and undo.js.
+// cluster.js the nodes, data.js what they hold, flights.js their messages, past.js the timeline,
+// verdict.js how the game turns out, and designs.js the other designs.
+// controls.js sends the player's moves, with keys.js, focus.js and undo.js.
 // reload.js restores the page.
 // Nodes choose much of the text, so all of it goes into the page through `textContent`.
 "use strict";

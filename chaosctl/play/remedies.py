@@ -11,7 +11,7 @@ import msgspec
 from chaosctl.experiment.toml.overrides import apply_overrides
 from chaosctl.node.challenge import Remedy
 from chaosctl.patterns import load_pattern
-from chaosctl.play.game import Ending, Game, options_of
+from chaosctl.play.game import Game, GameEnding, options_of
 from chaosctl.play.game_file import GameFile
 from chaosctl.play.moves import MoveTables
 from chaosctl.runner.plan import Plan
@@ -66,7 +66,7 @@ def with_remedy(game: Game, remedy: Remedy) -> GameFile:
     return cured
 
 
-def ending_with_remedy(game: Game, remedy: Remedy, played: Ending) -> Ending | None:
+def ending_with_remedy(game: Game, remedy: Remedy, played: GameEnding) -> GameEnding | None:
     """Return the experiment that makes the same moves with the remedy applied, without the commands that it automates.
 
     Return None if a fault needs a node, a message or a command that the new design lacks. An operation for a missing
@@ -85,7 +85,7 @@ def ending_with_remedy(game: Game, remedy: Remedy, played: Ending) -> Ending | N
         for step in script or ():
             if step["node"] not in nodes:
                 step["node"] = nodes[0]
-        ending = Ending(cured, played.end_ns, MoveTables(faults, script))
+        ending = GameEnding(cured, played.end_ns, MoveTables(faults, script))
         ending.plan()  # The loader knows what the new design lacks.
     except BadInput:
         return None

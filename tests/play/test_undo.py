@@ -9,9 +9,8 @@ from chaosctl.play.moves import PlayerCommand
 from chaosctl.play.picture import Painter
 from chaosctl.recording.files.stored_run import read_run
 from chaosctl.support.units import NS_PER_MS
-from tests.play.engines import go_to, simulating, try_remedy, wait_for_verdict
+from tests.play.engines import go_to, play, simulating, try_remedy, wait_for_verdict
 from tests.play.hints import HINTS, send, transfer
-from tests.play.test_hints import play
 
 FOUR_MOVES = [send("n1", "propose", 1), 50, PlayerCommand("crash", ["n2", "n3"]), 50, PlayerCommand("heal"), 50]
 FOUR_MOVES += [send("n3", "propose", 2), 50]

@@ -29,7 +29,7 @@ MAX_DRAWN = 100
 """How many entries of each list the page can draw."""
 
 
-class Harm(NamedTuple):
+class HarmEntry(NamedTuple):
     """A lost write at the time of its acknowledgement, or a stale read at the time of its response."""
 
     id: str
@@ -50,7 +50,7 @@ class HarmList(NamedTuple):
 
     id: str
     """The name of the metric, which is also the ID of the list in the page."""
-    entries: list[Harm]
+    entries: list[HarmEntry]
     unidentified: int = 0
     """How many more the metric counts. A counter shows how many writes it lacks, but not which."""
     is_lower_bound: bool = False
@@ -60,7 +60,7 @@ class HarmList(NamedTuple):
         return len(self.entries) + self.unidentified
 
     @property
-    def drawn(self) -> list[Harm]:
+    def drawn(self) -> list[HarmEntry]:
         """The entries whose messages the page should have."""
         return self.entries[:MAX_DRAWN]
 
@@ -97,7 +97,7 @@ class _Case(NamedTuple):
 
 
 @cached_per_recording
-def _lost_writes(recording: Recording) -> list[Harm]:
+def _lost_writes(recording: Recording) -> list[HarmEntry]:
     calls = calls_by_row(recording)
     cases = []
     for write in lost_writes(recording).writes:
@@ -110,7 +110,7 @@ def _lost_writes(recording: Recording) -> list[Harm]:
 
 
 @cached_per_recording
-def _stale_reads(recording: Recording) -> list[Harm]:
+def _stale_reads(recording: Recording) -> list[HarmEntry]:
     stale = [read.call for read in checked_reads(recording) if read.is_stale]
     return _numbered("stale-reads", [_Case(call.ended_ns, call, _call_text(recording, call)) for call in stale])
 
@@ -120,6 +120,6 @@ def _call_text(recording: Recording, call: Call) -> str:
     return f"{printable(call.invoked.client)} to {printable(call.node)}: {request_words(shown)} → {answer_words(shown)}"
 
 
-def _numbered(metric: str, cases: Iterable[_Case]) -> list[Harm]:
+def _numbered(metric: str, cases: Iterable[_Case]) -> list[HarmEntry]:
     in_order = sorted(cases, key=attrgetter("time_ns"))
-    return [Harm(f"{metric}-{number}", *case) for number, case in enumerate(in_order, 1)]
+    return [HarmEntry(f"{metric}-{number}", *case) for number, case in enumerate(in_order, 1)]

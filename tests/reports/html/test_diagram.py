@@ -16,6 +16,7 @@ from chaosctl.reports.html import log
 from chaosctl.reports.screen.of_run import screen_of
 from tests.analysis.metrics.run_builder import RunBuilder
 from tests.legibility import WIDTHS, flaws, screen
+from tests.reports.html.steps import texts
 from tests.waiting import wait_until
 
 pytestmark = [pytest.mark.thorough, pytest.mark.xdist_group("browser")]
@@ -27,14 +28,6 @@ const name = (cell) => `${cell.parentNode.firstChild.textContent} ${heads[cell.c
 const entries = (some) => Object.fromEntries(some.map((cell) => [name(cell), cell.textContent]));
 return [entries(cells), entries(cells.filter((cell) => cell.querySelector("mark")))];
 """
-
-
-def texts(browser, selector=".step"):
-    return browser.execute_script(
-        "return [...document.querySelectorAll(arguments[0])]"
-        ".map((row) => [...row.querySelectorAll('.words')].map((line) => line.textContent).join(' '))",
-        selector,
-    )
 
 
 def step_through(browser):

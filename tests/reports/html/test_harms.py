@@ -15,7 +15,7 @@ from chaosctl.reports.details.anomalies import found_anomalies
 from chaosctl.reports.details.tables import overall_value
 from chaosctl.reports.html import harms, log, page
 from tests.analysis.metrics.run_builder import RunBuilder
-from tests.reports.html.test_diagram import texts
+from tests.reports.html.steps import texts
 from tests.waiting import wait_until
 
 pytestmark = [pytest.mark.thorough, pytest.mark.xdist_group("browser")]
