@@ -89,6 +89,7 @@ def test_each_pattern_survives_random_moves_and_its_file_gives_the_same_history(
         assert "cannot be shown" not in str(card_of(engine))
         for remedy in engine.remedies:
             assert try_remedy(engine, remedy)
+            engine.control(PlaybackControl("close"))  # Otherwise the game would be saved with the remedy.
     run = read_run(engine.finish())
     recording, now_ns = run.recording, engine.now_ns
     assert game.moves

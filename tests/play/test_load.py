@@ -11,7 +11,7 @@ from chaosctl.node.shapes import Log, Table, Value
 from chaosctl.play import simulated
 from chaosctl.play.items import StoredItems
 from chaosctl.play.moves import PlayerCommand
-from chaosctl.play.server import GameServer, Result
+from chaosctl.play.server import FAREWELL_S, GameServer, Result
 from chaosctl.recording.files.stored_run import read_run
 from chaosctl.reports.screen.answer import answer_of
 from chaosctl.support.units import NS_PER_MS
@@ -19,7 +19,7 @@ from tests.play.engines import go_to, simulating, wait_for_verdict
 from tests.play.player import wait_for
 
 FRAME_COUNT = 40
-FRAME_NS = 10 * NS_PER_MS
+FRAME_NS = 70 * NS_PER_MS  # As often as the page asks.
 
 
 def frames_from(engine, time_ms):
@@ -31,7 +31,7 @@ def frames_from(engine, time_ms):
             try:
                 return watch(server)
             finally:
-                engine.watched_s = 0  # No page waits for the result.
+                engine.watched_s -= FAREWELL_S  # No page waits for the result.
                 server.stop(Result("pass", ""))
 
     def run_and_stop(server):
@@ -53,10 +53,11 @@ def frames_from(engine, time_ms):
 def test_the_work_of_a_frame_does_not_grow_with_the_game_and_a_paused_frame_is_exact():
     with simulating("single", "workload.rate=100") as engine:
         engine.speed = 0  # The test moves the time.
-        early_calls, _, _ = frames_from(engine, 4500)
-        engine.move(PlayerCommand("crash", ["n1"]))
-        go_to(engine, 5000)
+        go_to(engine, 1000)
+        engine.move(PlayerCommand("crash", ["n1"]))  # Frames after an outage cost more than those before it.
+        go_to(engine, 1500)
         engine.move(PlayerCommand("heal"))
+        early_calls, _, _ = frames_from(engine, 5000)
         late_calls, stopped, exact = frames_from(engine, 14_000)
     assert late_calls < 1.3 * early_calls
     assert stopped.card.failed_requests
