@@ -33,6 +33,18 @@ const rows = [...document.querySelectorAll("#all-metrics tr")];
 return rows.map((row) => [...row.cells].map((cell) => (cell.querySelector("b") ?? cell).textContent));
 """
 
+HIDDEN_AT_LAST_VALUE = """
+const table = document.querySelector("#all-metrics table");
+const row = [...table.rows].at(-1);
+row.lastElementChild.scrollIntoView({ block: "end", inline: "end" });
+const isSeen = (cell) => {
+  const { x, y, width, height } = cell.getBoundingClientRect();
+  return cell.contains(document.elementFromPoint(x + width / 2, y + height / 2));
+};
+const cells = [row.lastElementChild, row.firstElementChild, table.rows[0].lastElementChild];
+return cells.filter((cell) => !isSeen(cell)).map((cell) => cell.textContent);
+"""
+
 
 @pytest.fixture
 def open_page_of(browser, tmp_path):
@@ -79,6 +91,18 @@ def test_sixteen_variants_fit_1280_pixels(browser, tmp_path):
     assert flaws(browser) == []
     cells = browser.find_elements(By.CSS_SELECTOR, ".screen .numbers tbody td")
     assert [cell.text for cell in cells] == [f"{100_000 + number}/s" for number in range(16)]
+
+
+def test_the_last_of_all_metrics_is_seen_with_the_names_of_its_metric_and_its_variant(browser, tmp_path):
+    metrics = {f"throughput__{phase}": 100_000 for phase in ("before", "faults", "after", "all")}
+    metrics |= {f"availability__{phase}": 1 for phase in ("before", "faults", "after", "all")}
+    comparison = comparison_of(*([make_result(0, **metrics)] for _ in range(8)))
+    file = tmp_path / "compare.html"
+    file.write_text(compare_page(as_document(comparison), tmp_path), encoding="utf-8")
+    browser.get(file.as_uri())
+    for width in (390, 640):
+        with screen(browser, width, height=180):
+            assert browser.execute_script(HIDDEN_AT_LAST_VALUE) == []
 
 
 def test_sweep_shows_failures_and_metrics(open_page_of):
