@@ -5,9 +5,9 @@ from selenium.webdriver import ActionChains
 from selenium.webdriver.common.by import By
 from selenium.webdriver.common.keys import Keys
 
-from chaosctl.reports.html import log, plots
+from chaosctl.reports.html import harms, log, plots
 from tests.analysis.metrics.run_builder import END_MS, MS, RunBuilder
-from tests.legibility import flaws, screen
+from tests.legibility import THEMES, flaws, screen
 from tests.waiting import wait_until
 
 pytestmark = [pytest.mark.thorough, pytest.mark.xdist_group("browser")]
@@ -19,6 +19,11 @@ LISTEN = "document.addEventListener('zoom', ({ detail }) => { window.zoom = deta
 BOXES = """
 const shown = [...document.querySelectorAll(arguments[0])].filter((element) => element.checkVisibility());
 return shown.map((element) => ({ ...element.getBoundingClientRect().toJSON(), text: element.textContent }));
+"""
+COLOURS = """
+const elements = [...document.querySelector(".time-plot").querySelectorAll(arguments[0])];
+const styles = elements.map((element) => getComputedStyle(element, arguments[1]));
+return styles.map((style) => `${style.backgroundColor} ${style.opacity}`);
 """
 
 
@@ -135,7 +140,11 @@ def test_keys_zoom_and_pan_the_focused_plot_and_nothing_else(page):
         assert len(set(ticks)) == len(ticks) > 1, "even the highest zoom has an axis"
 
 
-def test_a_lost_write_has_a_mark_that_names_it_and_leads_to_its_entry(page):
+def test_a_lost_write_has_a_mark_that_names_it_and_leads_to_its_messages_or_their_command(
+    open_page, store, monkeypatch
+):
+    monkeypatch.setattr(harms, "MAX_DRAWN", 1)
+    page = open_page(store(crash_that_loses_writes(), {"verdict": "pass"}))
     marks = boxes(page, ".latency-plot .lost-writes use")
     assert [f"[{key},1]" in mark["text"] for key, mark in zip(LOST_MS, marks, strict=True)] == [True, True]
     assert not any("sent write" in point["text"] for point in boxes(page, "#operations use"))
@@ -143,6 +152,26 @@ def test_a_lost_write_has_a_mark_that_names_it_and_leads_to_its_entry(page):
     x, y = middle_of(marks[1])
     move_mouse(page, (x + 1, y + 8))
     assert "3900" in wait_until(lambda: boxes(page, ":target"))[0]["text"]
+
+    page.execute_script("scrollTo(0, 0)")
+    x, y = middle_of(marks[0])
+    move_mouse(page, (x - 1, y + 8))
+    assert "3800" in wait_until(lambda: page.find_element(By.CSS_SELECTOR, ".stepper .title").text)
+
+
+def test_a_click_into_a_hollow_mark_draws_a_stale_read_and_not_the_point_beneath(open_page, simulated):
+    browser = open_page(simulated("cap/eventual"))
+    move_mouse(browser, middle_of(boxes(browser, ".latency-plot .stale-reads use")[-1]))
+    wait_until(lambda: browser.find_element(By.CSS_SELECTOR, ".stepper .title").text)
+    assert boxes(browser, "#stale-reads li:last-child [aria-current]")
+
+
+def test_each_colour_of_a_bar_or_a_band_is_in_the_legend(page):
+    for theme in THEMES:
+        with screen(page, 390, theme):
+            drawn = page.execute_script(COLOURS, ".shade", None) + page.execute_script(COLOURS, ".bar", "::before")
+            legend = page.execute_script(COLOURS, ".swatch", None)
+            assert set() < set(drawn) <= set(legend)
 
 
 def test_only_a_point_whose_messages_are_in_the_page_invites_a_click(open_page, store, monkeypatch):

@@ -12,7 +12,7 @@ from chaosctl.reports.html import page
 from chaosctl.reports.sequence.of_run import diagram_of
 from chaosctl.reports.timeline.by_fault import MAX_ENTRIES, fault_timeline_of
 from tests.analysis.metrics.run_builder import MS, RunBuilder
-from tests.legibility import flaws, screen
+from tests.legibility import WIDTHS, flaws, screen
 from tests.reports.samples import HOSTILE_TEXT
 from tests.waiting import wait_until
 
@@ -80,6 +80,21 @@ def test_the_plot_names_each_step_and_marks_only_the_blamed_one(store):
     labels = re.findall(r'<span class="slanted">(.*?)</span>', page.render(store(plan(), blaming_the_restart())))
     assert len(labels) == 5
     assert [label for label in labels if "★" in label] == ["restart ★"]
+
+
+@pytest.mark.thorough
+@pytest.mark.xdist_group("browser")
+def test_the_longest_name_of_a_step_stays_below_the_controls_of_the_plot(browser, store, tmp_path):
+    file = tmp_path / "report.html"
+    file.write_text(page.render(store(plan(), blaming_the_restart())), encoding="utf-8")
+    browser.get(file.as_uri())
+    label = browser.find_element(By.CSS_SELECTOR, ".blamed .slanted")
+    controls = browser.find_element(By.CLASS_NAME, "zoom")
+    browser.execute_script("arguments[0].textContent = 'power-cut-before-sync ★'", label)
+    measure = "return arguments[0].getBoundingClientRect()"
+    for width in WIDTHS:
+        with screen(browser, width):
+            assert browser.execute_script(measure, label)["top"] >= browser.execute_script(measure, controls)["bottom"]
 
 
 @pytest.mark.thorough

@@ -27,6 +27,15 @@ if (figure) {
     if (point) showOperation(point, null);
   });
 
+  // A mark links to its entry in a list. If the page can draw that entry, the mark does so at once.
+  document.querySelector(".latency-plot")?.addEventListener("click", (event) => {
+    const entry = event.target.closest("a")?.getAttribute("href");
+    const button = entry && document.querySelector(`${entry} button`);
+    if (!button) return;
+    event.preventDefault();
+    button.click();
+  });
+
   document.addEventListener("zoom", ({ detail }) => {
     if (detail) figure.showSpan(detail.fromNs, detail.toNs);
     else figure.showFirst();
