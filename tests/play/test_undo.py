@@ -111,6 +111,14 @@ def test_each_step_back_undoes_a_step():
             assert engine.now_ns == time_ns
 
 
+def test_a_step_back_reaches_the_last_event_however_long_ago_it_is():
+    with simulating("tcc") as engine:
+        go_to(engine, 2000)
+        play(engine, [transfer("n1"), 3000])
+        engine.control(PlaybackControl("back"))
+        assert engine.now_ns in {row.time for rows in engine.rows for row in rows}
+
+
 @pytest.mark.rows(ci={"pattern": ["outbox"]})
 @pytest.mark.thorough
 @pytest.mark.parametrize("pattern", HINTS)
