@@ -32,7 +32,7 @@ function neverShrink(box) {
 }
 
 function buildNode(name) {
-  const node = add($("nodes"), "g", { "data-node": name, role: "button", tabindex: 0 });
+  const node = add($("nodes"), "g", { "data-node": name, role: "button" });
   add(node, "circle", { class: "ring" });
   add(node, "circle", { class: "body" });
   add(node, "text", { class: "name" }, name);
@@ -131,6 +131,7 @@ function drawNodes() {
     const states = new Set([is_leader && "leader", doubt && "in-doubt", status !== "running" && status, ...ofMoves].filter(Boolean));
     const words = [...states].map((state) => ({ "in-doubt": `in doubt for ${doubt}`, armed: "will crash" })[state] ?? state).join(", ");
     set(node, { class: ["node", ...states].join(" "), "aria-pressed": chosen.has(name), "aria-label": `${name} ${words}`.trim() });
+    set(node, { tabindex: frame.is_over ? -1 : 0 });
     set(card, { class: ["card", ...states].join(" ") });
     card.classList.toggle("is-chosen", chosen.has(name));
     card.querySelector(".status").textContent = words;

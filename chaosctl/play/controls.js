@@ -81,11 +81,12 @@ function typedValue() {
 }
 
 function showMessage({ id, from, to, type, content, isLost, arrivedNs }) {
-  if (setup.speeds.length) post("time", { action: "stop", value: Math.min(shownNs, (arrivedNs ?? Infinity) - 1e5) / 1e9 });
+  const canIntervene = setup.speeds.length > 0 && !frame.is_over;
+  if (canIntervene) post("time", { action: "stop", value: Math.min(shownNs, (arrivedNs ?? Infinity) - 1e5) / 1e9 });
   $("message").hidden = false;
   $("message-title").textContent = `${type}, from ${from || "a client"} to ${to || "a client"}${isLost ? ": dropped" : ""}`;
   $("content").textContent = content.replaceAll(',"', ', "');
-  $("drop").hidden = isLost || !setup.speeds.length;
+  $("drop").hidden = isLost || !canIntervene;
   $("drop").onclick = () => move("drop", [], "", id);
   if (!$("message").contains(document.activeElement)) messageOpener = document.activeElement;
   $("keep").focus({ preventScroll: true });
@@ -103,6 +104,7 @@ function showHint(isWanted) {
 }
 
 function choose(name) {
+  if (frame.is_over) return;
   if (!chosen.delete(name)) chosen.add(name);
   refusal = "";
   showNotice();

@@ -40,12 +40,9 @@ function draw() {
   $("clock").textContent = frame.waits_for ? `${frame.waits_for} ...` : seconds(frame.now_ns);
   redraw("pause", frame.is_paused, (button) => (button.textContent = frame.is_paused ? "▶ Run" : "❚❚ Stop time"));
   if (document.activeElement !== $("speed")) $("speed").value = frame.speed;
-  document.body.classList.toggle("is-over", frame.is_over);
-  $("result").hidden = !frame.is_over;
+  if (frame.is_over) drawEnd();
   redraw("forecast", [frame.forecast, frame.has_moves, frame.faults.length], drawForecast);
-  redraw("faults", frame.faults, (list) => {
-    for (const [name, words] of frame.faults) add(list, "button", { title: "Heal this fault" }, `${words} ✕`).onclick = () => move("end", [], name);
-  });
+  redraw("faults", [frame.faults, frame.is_over], drawFaults);
   $("summary").title = $("summary").textContent = (frame.comparison?.shows_remedy ? [] : [setup.summary, setup.system, frame.conditions]).filter(Boolean).join(" · ");
   if (frame.card && !frame.comparison?.shows_remedy) [, , isMet] = frame.card;
   const isCure = Boolean(frame.comparison?.shows_remedy);
@@ -65,6 +62,13 @@ function draw() {
   drawData();
   redraw("lanes", [frame.now_ns, picture.periods, picture.outcomes], drawLanes);
   redraw("timeline", picture.timeline, drawTimeline);
+}
+
+function drawFaults(list) {
+  for (const [name, words] of frame.faults) {
+    if (frame.is_over) add(list, "span", {}, words);
+    else add(list, "button", { title: "Heal this fault" }, `${words} ✕`).onclick = () => move("end", [], name);
+  }
 }
 
 // Waits for the next frame, for as long as it takes.
@@ -91,7 +95,7 @@ async function main() {
   $("operating").hidden = !setup.commands.length;
   for (const name of setup.commands) add($("commands"), "option", { value: name }, name);
   document.querySelector('[data-move="drop-next"]').hidden = !setup.speeds.length;
-  $("simulation").hidden = !setup.speeds.length;
+  $("playback").hidden = $("simulation").hidden = !setup.speeds.length;
   for (const speed of setup.speeds) add($("speed"), "option", { value: speed }, speed < 1 ? `${1 / speed} times slower` : "real time");
   $("arming").hidden = !setup.steps.length;
   for (const step of setup.steps) add($("steps"), "option", { value: step }, step.replace(/^message /, ""));

@@ -113,8 +113,8 @@ class Result(msgspec.Struct):
     report: str
     file: str = ""
     command: str = ""
-    why_unknown: str = ""
-    """The reason for an unknown verdict, without the report's advice about keys of the file."""
+    answer: str = ""
+    """What the checks have found. For an unknown verdict, its reason, without the advice about keys of the file."""
     note: str = ""
     """How the file differs from all the moves in the original design, if it does."""
 

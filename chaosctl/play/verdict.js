@@ -27,14 +27,25 @@ function drawForecast(line) {
   }
 }
 
-function drawResult({ verdict, report, file, command, why_unknown, note }) {
+// Puts the place for the result above the last picture, which can then only be read.
+function drawEnd() {
+  $("board").hidden = !frame.picture; // The game has ended before its last move was simulated.
+  if (!$("result").hidden) return;
   $("result").hidden = false;
+  document.body.classList.add("is-over");
+  chosen.clear();
+  closeMessage();
+  scrollTo(0, 0);
+}
+
+function drawResult({ verdict, report, file, command, answer, note }) {
+  drawEnd();
   $("result").className = verdict;
   $("result-verdict").textContent = verdict;
-  // The report of an unknown verdict gives advice about the file, so the player first gets only the reason.
-  $("result-why").textContent = why_unknown;
+  $("result-why").textContent = answer;
   $("result-note").textContent = note;
-  Object.assign($("full-report"), { hidden: false, open: !why_unknown });
+  // The report of an unknown verdict gives advice about the file, so the player first gets only the reason.
+  Object.assign($("full-report"), { hidden: false, open: verdict !== "UNKNOWN" });
   $("report").textContent = report;
   $("saved").hidden = !file;
   $("command").textContent = command;
