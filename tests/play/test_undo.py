@@ -111,6 +111,7 @@ def test_each_step_back_undoes_a_step():
             assert engine.now_ns == time_ns
 
 
+@pytest.mark.thorough
 def test_a_step_back_reaches_the_last_event_however_long_ago_it_is():
     with simulating("tcc") as engine:
         go_to(engine, 2000)
