@@ -146,7 +146,7 @@ class Live(Engine):
             self._send(ChangeFaults(start, move.ends))
 
     def control(self, control: PlaybackControl) -> None:  # noqa: ARG002 - none is possible.
-        raise MoveRefused("Real processes run in real time. Only a simulation can pause, rewind and undo.")
+        raise MoveRefused("Real processes run in real time. Only a simulation can pause, go back and undo.")
 
     def _save(self, folder: Path, end_ns: int) -> None:
         """Save the game with the times at which its moves took effect, and put the same file into the run's folder."""
