@@ -25,7 +25,7 @@ FROZEN = {
     0: Frozen(results="041beb8ef9092547"),
     1: Frozen(results="83fbc73ff18b7979", shapes="c3ebc27a5b53d023", shape_bytes=122_176),
     2: Frozen(results="b8ce4c3e5d79df7b", shapes="7553460ca287a5bb", shape_bytes=122_307),
-    3: Frozen(results="e0a032591cd4ec9c", shapes="df3f55c19eb4d4fa", shape_bytes=126_608),
+    3: Frozen(results="58ea6fdea6b64b10", shapes="fc40432d42719d1a", shape_bytes=126_694),
 }
 
 HOW = 'See "Change a stored shape" in CONTRIBUTING.md.'
