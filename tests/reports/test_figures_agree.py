@@ -72,10 +72,11 @@ def draw_experiment(seed):
 
 def texts_of(run):
     suite = ET.fromstring(junit.render([run], {}))  # noqa: S314 - our own document.
+    with_tooltips = re.sub(r' title="([^"]*)">', r">\1 ", page.render(run))
     return {
         "terminal": unwrapped(first_screen(run)),
         "report": unwrapped(report_of(run, "--all")),
-        "HTML": visible_words(page.render(run), hidden="style|script"),
+        "HTML": visible_words(with_tooltips, hidden="style|script"),
         "Markdown": unwrapped(re.sub(r"\\(\S)", r"\1", markdown.render(run))),
         "JUnit": unwrapped(" ".join([*suite.itertext(), *(each.get("message", "") for each in suite.iter())])),
     }
@@ -149,8 +150,8 @@ def assert_requests_agree(texts, game, run):
     failed = sum(run.metrics.find("operations", type=each).value for each in ("fail", "info", "late"))
     stated, total = map(int, the_only(FAILURES, texts) or (0, 0))
     assert stated == failed or (not stated and run.verdict.verdict == "unknown")  # That tells its reason instead.
-    legend = re.search(r"((?:\d+ [a-z ]+)+)available within the timeout", texts["HTML"])[1]
-    counts = {label: int(count) for count, label in re.findall(r"(\d+) ([a-z ]+) ", legend)}
+    legend = re.search(r'(?s)<figcaption class="key">.*?</figcaption>', page.render(run))[0]
+    counts = {label: int(count) for count, label in re.findall(r">(\d+) ([a-z ]+)</span>", legend)}
     assert sum(counts.get(label, 0) for label in FAILED) == failed
     assert sum(map(int, re.findall(r"(\d+) of \d+ requests", game))) == failed
     if stated:
