@@ -34,11 +34,12 @@ def may_have_unread_pages(recording: Recording) -> bool:
 
 
 def with_pages(recording: Recording, visibility: Visibility) -> Visibility:
-    """Leave out the reads of a single set that may be only its first page, if that explains all that is lost."""
+    """Leave out the reads of a single set that may be only its first page, if that explains all that is missing."""
     semantics = recording.info.semantics
-    if not (visibility.lost and semantics and semantics.data_type == "set" and not semantics.is_keyed):
+    if not (semantics and semantics.data_type == "set" and not semantics.is_keyed):
         return visibility
-    if any(write.call.verb == "remove" for write in visibility.lost):  # No page has an element that is gone.
+    missing = visibility.missing_at_end
+    if not missing or any(write.call.verb == "remove" for write in missing):  # No page has an element that is gone.
         return visibility
     adds = [write for write in visibility.writes if write.call.verb == "add"]
     size = _page_size(recording, adds, visibility.reads)
