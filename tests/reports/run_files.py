@@ -112,7 +112,8 @@ class Files:
             if rows := [row for row in self.events if row["event"] == name]:
                 count = len({row["id"] for row in rows})
                 start = f"^{rows[0]['node']} {self.info['event_captions'][name].split()[0]}"
-                yield rows[0]["time"], rf"{start}.* {count} times" if count > 1 else start
+                unit = "nodes" if count == len({row["node"] for row in rows}) else "times"
+                yield rows[0]["time"], rf"{start}.* {count} {unit}" if count > 1 else start
 
     def fault_patterns(self):
         """Yield a time, an occurrence and a regular expression for each line that the faults must have."""

@@ -260,7 +260,7 @@ http.server.HTTPServer(("", int(sys.argv[1])), Book).serve_forever()
 
 @pytest.mark.rows(ci=1)
 @pytest.mark.thorough
-@pytest.mark.parametrize("path", ["orders", "orders.*.id", "orders.*.paid", "$.orders[*].ref"])
+@pytest.mark.parametrize("path", ["orders", "orders.*.id", "orders.*.paid"])
 def test_a_list_without_the_added_element_is_an_error_in_the_file(run_example, tmp_path, path):
     (tmp_path / "store.py").write_text(ORDER_BOOK)
     (tmp_path / "store.toml").write_text(WRAPPING_EXPERIMENT)
