@@ -253,7 +253,7 @@ def test_a_seed_finds_what_three_operations_cannot_and_its_commands_work():
     repeat, report = suggested_commands(text)
     assert "unique-ids" in stdout_of(repeat, ExitCode.REGRESSED)
     assert "unique-ids" in stdout_of(report)
-    document = json.loads(Path("results/ids/verify/verify.json").read_text())
+    document = json.loads(stdout_of("report --json results/ids/verify"))
     assert schema_errors("verify", document) == []
     assert not document["counterexample"]
     run = Path(document["swarm"]["groups"][0]["run"])
