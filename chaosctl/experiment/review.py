@@ -115,7 +115,8 @@ def is_review(path: Path | str, overrides: Sequence[str] = ()) -> bool:
     if Path(path).suffix in FOREIGN_FILES or not Path(path).is_file():  # A FIFO can be read only once.
         return False
     try:
-        data = parse(decode(read_experiment_file(Path(path)), str(path)), Diagnostics(str(path)))
+        text = decode(read_experiment_file(Path(path)), str(path))
+        data = parse(text, Diagnostics(str(path), text))
     except BadInput:
         return False
     apply_overrides(data, overrides)

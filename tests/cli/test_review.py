@@ -37,3 +37,13 @@ def test_an_option_without_an_effect_is_rejected(option):
     assert isinstance(error, BadInput)
     assert str(error).startswith(option.split()[0])
     assert not Path("results").exists()
+
+
+@pytest.mark.parametrize("command", ["validate", "compare", "run", "sweep", "explore", "verify"])
+@pytest.mark.parametrize("start", [REVIEW, 'system.pattern = "raft"\n'], ids=["review", "experiment"])
+def test_a_syntax_error_has_its_line_before_the_kind_of_the_file_is_known(command, start):
+    text = start + "network.loss = 1%\n"
+    write({"store.toml": text})
+    result = chaosctl(f"{command} store.toml")
+    assert isinstance(result.exception, BadInput) or result.exit_code == ExitCode.BAD_INPUT
+    assert f"store.toml:{len(text.splitlines())}:" in f"{result.output}{result.exception}"
