@@ -73,7 +73,7 @@ def test_a_repetitive_message_is_not_taken_for_a_bomb(recorder, tmp_path):
 @pytest.mark.thorough
 def test_many_events_keep_their_order_in_little_memory(recorder):
     rows = []
-    for number in range(2 * LINES_PER_BATCH + 100):  # Two compressed blocks, and a part of a third.
+    for number in range(20 * LINES_PER_BATCH + 100):  # Enough blocks to outweigh the rows that are not compressed yet.
         name = "often" if number % 1000 else "rare"
         rows.append(EventRow(time=0, node="n1", event=name, id=f"n1/0/{number}", fields={"n": number}))
     for row in rows:
