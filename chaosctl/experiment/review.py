@@ -92,7 +92,7 @@ def load_review(path: Path | str, catalogue: Catalogue, overrides: Sequence[str]
         return None
     text = decode(read_experiment_file(Path(path)), str(path))
     diagnostics = Diagnostics(str(path), text)
-    data = parse(text, diagnostics)
+    data = parse(diagnostics)
     diagnostics.positions = locate(text)
 
     early = [each for each in overrides if _path_of(each)[:1] in ((DESIGNS,), ("faults",))]
@@ -116,7 +116,7 @@ def is_review(path: Path | str, overrides: Sequence[str] = ()) -> bool:
         return False
     try:
         text = decode(read_experiment_file(Path(path)), str(path))
-        data = parse(text, Diagnostics(str(path), text))
+        data = parse(Diagnostics(str(path), text))
     except BadInput:
         return False
     apply_overrides(data, overrides)

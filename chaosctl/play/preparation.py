@@ -153,7 +153,7 @@ def _folder_for_saving(source: Path) -> Path:
 
 def _document_of(original: _Original, plan: Plan, overrides: Sequence[str]) -> TomlTable:
     """Return the part of the game's file that does not depend on the moves."""
-    document: dict[str, Any] = parse(original.text, Diagnostics(str(original.source), original.text))
+    document: dict[str, Any] = parse(Diagnostics(str(original.source), original.text))
     if library.built_in_name(original.source):
         _fit_to_page(document)
     for name, keys in DROPPED_KEYS.items():

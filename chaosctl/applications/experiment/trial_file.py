@@ -127,7 +127,7 @@ def _only(table: TomlTable, keys: Sequence[str]) -> TomlTable:
 def _read(file: Path) -> TomlTable:
     text = decode(read_experiment_file(file), str(file))
     diagnostics = Diagnostics(str(file), text)
-    data = parse(text, diagnostics)
+    data = parse(diagnostics)
     relocate(data, diagnostics)
     diagnostics.raise_if_any()
     return data

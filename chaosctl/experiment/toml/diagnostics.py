@@ -28,6 +28,7 @@ class Diagnostics:
 
     def __init__(self, file: str, text: str = "") -> None:
         self.file = file
+        self.text = text
         self.lines = text.replace("\r\n", "\n").split("\n")
         self.positions = Positions()
         self.override_by_path: Mapping[KeyPath, str] = {}

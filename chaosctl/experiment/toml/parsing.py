@@ -105,12 +105,12 @@ def decode(content: str | bytes, file: str) -> str:
     return text.removeprefix("\ufeff")
 
 
-def parse(text: str, diagnostics: Diagnostics) -> TomlTable:
-    """Parse TOML. Raises BadInput if the text is empty, invalid or nested too deeply."""
-    if not text.strip():
+def parse(diagnostics: Diagnostics) -> TomlTable:
+    """Parse the text of `diagnostics` as TOML. Raises BadInput if it is empty, invalid or nested too deeply."""
+    if not diagnostics.text.strip():
         diagnostics.add((), "is empty. To write a new file, run `chaosctl new my-test --pattern raft`.")
     try:
-        data = tomli.loads(text)
+        data = tomli.loads(diagnostics.text)
     except RecursionError:
         diagnostics.add((), f"has more than {MAX_DEPTH} levels of tables or lists.")
     except ValueError as error:  # TOMLDecodeError, and the error of int() for a number with thousands of digits.
