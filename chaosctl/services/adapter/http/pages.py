@@ -19,6 +19,7 @@ from chaosctl.experiment.placeholders import as_literal
 from chaosctl.services.adapter.http.exchange import Exchange, RequestMismatch
 from chaosctl.services.adapter.http.json_paths import ABSENT, header_named_by, is_id, verbatim_at
 from chaosctl.services.adapter.http.options import RequestTemplate
+from chaosctl.services.adapter.http.preflight import Expectation
 
 MAX_PAGES = 10_000
 
@@ -35,7 +36,34 @@ FetchPage = Callable[[RequestTemplate], tuple[Exchange, list[object]]]
 """Sends a request, and returns its exchange and the values on that page."""
 
 
-def pages_of(first: RequestTemplate, fetch: FetchPage) -> Iterator[tuple[Exchange, list[object]]]:
+def values_of_pages(
+    first: RequestTemplate, fetch: FetchPage, expected: Expectation | None, *, is_set: bool
+) -> list[object]:
+    """Return the values of all pages of a list. Raises RequestMismatch if they are not as `expected`."""
+    all_values: list[object] = []
+    first_exchanges: list[Exchange] = []  # Two show whether there were pages.
+    earlier: set[str] = set()
+    for exchange, values in _pages_of(first, fetch):
+        first_exchanges = [*first_exchanges, exchange][:2]
+        all_values += [value for value in values if repr(value) not in earlier]
+        if is_set:  # It is read under load, where an add may push an element onto the next page.
+            earlier.update(map(repr, values))
+    if expected:
+        _check_pages(expected, all_values, first_exchanges)
+    return all_values
+
+
+def _check_pages(expected: Expectation, values: list[object], exchanges: list[Exchange]) -> None:
+    """Raise RequestMismatch unless the values of all pages fit. Any other gap in a list is left to the checks."""
+    first, *others = exchanges
+    if expected.after or expected.has_pages:  # Until then, a list that lags may have only older values.
+        expected.check(values, first)
+    if expected.has_pages and not others and (lacking := [each for each in expected.written if each not in values]):
+        why = f"{first.summary} lacks {len(lacking)} of {len(expected.written)} written values."
+        raise RequestMismatch(why, hint=f' It names no further page at "{first.request.next}". Correct `next`.')
+
+
+def _pages_of(first: RequestTemplate, fetch: FetchPage) -> Iterator[tuple[Exchange, list[object]]]:
     """Yield each page with its values. Raises RequestMismatch if the list does not end."""
     request = first
     requested_paths = set()

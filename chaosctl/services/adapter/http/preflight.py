@@ -76,15 +76,6 @@ class Expectation(msgspec.Struct, frozen=True):
         place = f'at "{path}"' if path else "as the whole response"
         raise RequestMismatch(f"{exchange.summary}: expected {self} {place}.", hint=self._hint_for(value, exchange))
 
-    def check_pages(self, values: list[object], exchanges: list[Exchange]) -> None:
-        """Raise RequestMismatch unless the values of all pages fit. Any other gap in a list is left to the checks."""
-        first, *others = exchanges
-        if self.after or self.has_pages:  # Until then, a list that lags may have only older values.
-            self.check(values, first)
-        if self.has_pages and not others and (lacking := [each for each in self.written if each not in values]):
-            why = f"{first.summary} lacks {len(lacking)} of {len(self.written)} written values."
-            raise RequestMismatch(why, hint=f' It names no further page at "{first.request.next}". Correct `next`.')
-
     def _hint_for(self, value: object, exchange: Exchange) -> str:
         """Return a sentence that says how to correct the request after an unexpected value, or "" if we cannot tell."""
         hint = ""
