@@ -1,0 +1,62 @@
+"""Whole runs on generated services: a correct one passes whatever its habits, and a bug fails its own check."""
+
+import pytest
+
+from tests.conftest import ends_as, fails_given_time, plan_of
+from tests.services.generated.bugs import BUGS
+from tests.services.generated.drawing import BUG_PERIOD, draw_service
+from tests.services.generated.experiment_file import experiment_file
+from tests.services.generated.habits import HABITS, Service
+
+NIGHTLY_NUMBERS = range(2 * BUG_PERIOD * len(BUGS))
+"""Each bug comes twice, with other habits."""
+
+ONE_CRASH = '[{ kind = "crash", target = "n1", at = "1s", duration = "100ms" }]'
+
+
+def assert_right_verdict(run, service):
+    verdict = run.finished.verdict
+    if service.bug:
+        assert fails_given_time(BUGS[service.bug].violates, run.finished.recording), run.why
+        assert ends_as(verdict, "fail"), run.why
+    else:
+        assert ends_as(verdict, "pass"), run.why
+        assert all("ok" in run.outcomes(name) for name in ("create", "read", "update", "delete", "list"))
+
+
+@pytest.mark.thorough
+@pytest.mark.processes
+@pytest.mark.parametrize(
+    "words",
+    [
+        "deletes=soft repeats=422 keyed_updates=yes pages=cursor slash=307 framing=chunked errors=html",
+        "bug=forgets-create-keys repeats=replayed writes=empty",
+    ],
+)
+def test_a_service_gets_its_verdict_after_one_crash(on_processes, words):
+    service = Service.from_words(words.split())
+    text = experiment_file(service, faults=ONE_CRASH, duration="1500ms")
+    assert_right_verdict(on_processes(text, overrides=["workload.rate=100", "settle=0s", "grace=200ms"]), service)
+
+
+@pytest.mark.conformance
+@pytest.mark.processes
+@pytest.mark.parametrize("number", NIGHTLY_NUMBERS)
+def test_a_drawn_service_gets_its_verdict(on_processes, number):
+    service = draw_service(number)
+    print(*service.words)  # pytest shows this if the test fails.
+    assert_right_verdict(on_processes(experiment_file(service)), service)
+
+
+def test_the_night_has_each_bug_and_each_habit_in_a_correct_service():
+    services = [draw_service(number) for number in NIGHTLY_NUMBERS]
+    assert {service.bug for service in services} == {"", *BUGS}
+    for habit, values in HABITS.items():
+        assert {getattr(service, habit) for service in services if not service.bug} == set(values), habit
+
+
+@pytest.mark.thorough
+def test_the_file_of_each_nightly_service_is_valid():
+    """Without this, a renamed key would break nothing until the night."""
+    for number in NIGHTLY_NUMBERS:
+        assert plan_of(experiment_file(draw_service(number))).experiment.name == "shop"
