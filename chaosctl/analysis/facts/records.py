@@ -16,6 +16,7 @@ A write may be sent several times. Each of these *attempts* is a call of its own
 from collections import defaultdict
 from dataclasses import dataclass, field
 
+from chaosctl.analysis.facts.deletes import by_effect
 from chaosctl.recording.calls import Call, calls_of
 from chaosctl.recording.recording import Recording, cached_per_recording
 from chaosctl.support.grouping import first_of_each
@@ -30,7 +31,7 @@ class RecordHistory:
     attempts: dict[int, list[Call]] = field(default_factory=dict)
     """The attempts of its create and of each update, by the value that they write."""
     delete: Call | None = None
-    """The first delete that may have taken effect."""
+    """The first delete that may have taken effect, with the outcome that says whether it has (`deletes.py`)."""
     key: int | str | None = None
     """Its ID, or a text such as "16 (2)" for the second record with that ID. None if no client learned the ID."""
 
@@ -86,8 +87,9 @@ def records_of(recording: Recording) -> RecordIndex:
         if call.verb in ("create", "update"):
             record.attempts.setdefault(value, []).append(call)
             records.by_value[value] = record
-        elif call.verb == "delete" and call.outcome != "fail" and record.delete is None:
-            record.delete = call
+        elif call.verb == "delete" and record.delete is None:
+            delete = by_effect(recording.info, call)
+            record.delete = None if delete.outcome == "fail" else delete
     records.holders = _holders_by_id(list(records.by_name.values()))
     _assign_keys(records)
     return records

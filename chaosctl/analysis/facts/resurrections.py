@@ -18,6 +18,7 @@ from collections import defaultdict
 from collections.abc import Hashable, Iterable
 from typing import NamedTuple
 
+from chaosctl.analysis.facts.deletes import may_read_stale
 from chaosctl.analysis.facts.phases import Phases
 from chaosctl.analysis.facts.tombstones import TOMBSTONE
 from chaosctl.analysis.facts.values import hashable_set
@@ -44,11 +45,6 @@ class Resurrections(NamedTuple):
     cases: list[Resurrection]
     undone_writes: set[Write]
     """The deletes whose value came back, and the other writes to their registers, which went with them."""
-
-
-def may_read_stale(info: RunInfo) -> bool:
-    """Return whether a read before the final ones may miss a delete."""
-    return info.contract.allows_stale_reads or "eventual" in info.contract.promises
 
 
 @cached_per_recording

@@ -3,18 +3,18 @@
     create 7, ok with ID 16    update to 8, ok    delete, ok          read, missing
     write 7 to 16              write 8 to 16      write "(deleted)"   read "(deleted)"
 
-Five rules do that. A key-value store needs only the first.
+Five rules do that. A key-value store needs only the first, and a set only the outcomes of `deletes.py`.
 
 1. A delete writes the *tombstone*. A miss reads the tombstone if a delete that may have taken effect was sent before
-   the read ended, and otherwise null. An update or a delete that finds nothing is such a read, and no write.
+   the read ended, and otherwise null. An update or a delete that finds nothing is such a read, and no write, unless a
+   proxy may have repeated it (`deletes.py`).
 2. A service may use the ID of a deleted record again. So if one of two records with an ID may be deleted, the value of
    the other is a miss.
 3. An acknowledged update that ended after the delete was sent is indeterminate, because many services acknowledge an
-   update of nothing.
+   update of nothing. So is one that found nothing then, because it may be the repeat of one that took effect.
 4. All attempts of a write are one write, from the first request to the first success. A failed attempt leaves an
    indeterminate write indeterminate.
-5. If the run saw an ID used again, an update that was unfinished at the delete of its record may have reached the next
-   record with that ID. So neither its record nor the later holders of the ID are judged.
+5. A record is left out if its reads may show an update that has reached the next holder of its ID (`reused_ids.py`).
 
 Rows keep their index, time and operation name, so evidence still cites the recorded history.
 """
@@ -26,10 +26,11 @@ from operator import attrgetter
 
 from msgspec.structs import replace
 
+from chaosctl.analysis.facts.deletes import MISSING, by_effect
 from chaosctl.analysis.facts.records import RecordHistory, RecordIndex, records_of
 from chaosctl.analysis.facts.registers import is_key_value_pair
+from chaosctl.analysis.facts.reused_ids import unjudged_records
 from chaosctl.analysis.facts.values import hashable
-from chaosctl.node.messages import ErrorCode, error_name
 from chaosctl.recording.calls import Call, calls_of
 from chaosctl.recording.recording import Recording, RunInfo, cached_per_recording
 from chaosctl.recording.records import Operation, Outcome
@@ -39,15 +40,15 @@ from chaosctl.support.units import END_OF_TIME
 TOMBSTONE = "(deleted)"
 """The value that a delete writes."""
 
-MISSING = error_name(ErrorCode.KEY_DOES_NOT_EXIST)
-"""The error of an update or a delete that found nothing."""
-
 OUTCOMES_BY_EFFECT = ("ok", "info", "fail")
 """Of several attempts, the one with the first of these outcomes says what became of their write."""
 
 
 def as_registers(recording: Recording) -> Recording:
-    """Return the recording with only reads and writes of registers, or unchanged if it has no records or deletes."""
+    """Return the recording with only reads and writes of registers, or unchanged if it has no records or deletes.
+
+    A set stays a set, in which each removal has the outcome that says what it has done.
+    """
     # In its own cache, a recording would be a reference cycle, and keep its memory until the next garbage collection.
     return _translated(recording) or recording
 
@@ -55,6 +56,8 @@ def as_registers(recording: Recording) -> Recording:
 @cached_per_recording
 def _translated(recording: Recording) -> Recording | None:
     info = recording.info
+    if info.data_type == "set":
+        return _with_effects_of_removals(recording)
     if info.data_type == "records":
         rows = _rows_of_records(recording)
         declare: type[Semantics] = _RecordsAsRegisters
@@ -67,11 +70,25 @@ def _translated(recording: Recording) -> Recording | None:
     as_writes = dict.fromkeys(("create", "update", "delete"), "write")
     verbs = {name: as_writes.get(verb, verb) for name, verb in info.semantics.verbs.items() if verb != "list"}
     semantics = declare("register", verbs, info.semantics.is_keyed)
-    operations = sorted(rows, key=attrgetter("index"))
+    return _with_rows(recording, sorted(rows, key=attrgetter("index")), replace(info, semantics=semantics))
+
+
+def _with_effects_of_removals(recording: Recording) -> Recording | None:
+    restated = {}
+    for call in calls_of(recording, "remove"):
+        removal = by_effect(recording.info, call)
+        if removal is not call:
+            restated[call.last.index] = removal.last
+    if not restated:
+        return None
+    return _with_rows(recording, [restated.get(row.index, row) for row in recording.operations], recording.info)
+
+
+def _with_rows(recording: Recording, operations: list[Operation], info: RunInfo) -> Recording:
     return dataclasses.replace(
         recording,
         operations=operations,
-        info=replace(info, semantics=semantics),
+        info=info,
         # The model checker ignores a check that touches the message log, and a plain copy of this field would do so.
         messages=lambda: recording.messages(),  # noqa: PLW0108 - see above.
     )
@@ -89,7 +106,8 @@ def _rows_of_keys(recording: Recording) -> Iterator[Operation]:
         if is_keyed and not is_key_value_pair(call.invoked.value):
             yield from call.rows  # The decoder reports it.
         else:
-            calls_by_key[hashable(call.invoked.value[0] if is_keyed else None)].append(call)
+            key = hashable(call.invoked.value[0] if is_keyed else None)
+            calls_by_key[key].append(by_effect(info, call) if call.verb == "delete" else call)
     for calls in calls_by_key.values():
         yield from _Key(info, calls, is_keyed=is_keyed).rows()
 
@@ -120,7 +138,7 @@ class _Key:
 
     def _is_miss(self, call: Call) -> bool:
         if call.verb == "delete":
-            return call.error == MISSING
+            return call.outcome == "fail" and call.error == MISSING
         return call.verb == "read" and call.outcome == "ok" and call.result == self._with_key(None)
 
     def _rows_of_miss(self, miss: Call) -> Iterator[Operation]:
@@ -168,11 +186,16 @@ def _reads_of_record(info: RunInfo, records: RecordIndex, record: RecordHistory)
     for call in record.calls:
         if call.verb == "read" and call.outcome != "ok":
             yield from (replace(row, value=[record.key, None]) for row in call.rows)
-        elif call.verb == "read" or (call.verb != "create" and call.error == MISSING):
+        elif call.verb == "read" or _is_missed_update(record, call):
             value = value_found(records, record, call)
             if value is None and record.may_be_deleted_by(call):
                 value = TOMBSTONE
             yield from _as_read(info, call, [record.key, None], [record.key, value])
+
+
+def _is_missed_update(record: RecordHistory, call: Call) -> bool:
+    """Return whether a call is an update that found nothing, before any delete could have removed its record."""
+    return call.verb == "update" and call.error == MISSING and not record.may_be_deleted_by(call)
 
 
 def value_found(records: RecordIndex, record: RecordHistory, read: Call) -> object:
@@ -188,36 +211,22 @@ def value_found(records: RecordIndex, record: RecordHistory, read: Call) -> obje
 def _writes_of_record(record: RecordHistory) -> Iterator[Operation]:
     """Apply rules 3 and 4, and write the tombstone."""
     for value, all_attempts in record.attempts.items():
-        attempts = [call for call in all_attempts if value == record.name or call.error != MISSING]
+        attempts = [call for call in all_attempts if not _is_missed_update(record, call)]
         if not attempts:
             continue
         deciding = min(attempts, key=lambda call: (OUTCOMES_BY_EFFECT.index(call.outcome), call.last.index))
-        has_raced = deciding.outcome == "ok" and record.may_be_deleted_by(deciding)
-        yield from _as_write(attempts[0], deciding, "info" if has_raced else deciding.outcome, [record.key, value])
+        yield from _as_write(attempts[0], deciding, _outcome_of_write(record, deciding, attempts), [record.key, value])
     if record.delete:
         yield from _as_write(record.delete, record.delete, record.delete.outcome, [record.key, TOMBSTONE])
 
 
-@cached_per_recording
-def unjudged_records(recording: Recording) -> set[RecordHistory]:
-    """Return the records that rule 5 leaves out."""
-    all_holders = records_of(recording).holders.values()
-    unjudged: set[RecordHistory] = set()
-    if all(len(holders) == 1 for holders in all_holders):
-        return unjudged
-    for holders in all_holders:
-        for record, _create in holders:
-            if record.delete and _has_update_in_flight(record, record.delete):
-                unjudged.add(record)
-                unjudged.update(other for other, create in holders if record.may_be_deleted_by(create))
-    return unjudged
-
-
-def _has_update_in_flight(record: RecordHistory, delete: Call) -> bool:
-    updates = [call for value, attempts in record.attempts.items() if value != record.name for call in attempts]
-    return any(
-        call.outcome == "info" or (call.outcome == "ok" and call.last.index > delete.invoked.index) for call in updates
-    )
+def _outcome_of_write(record: RecordHistory, deciding: Call, attempts: list[Call]) -> Outcome:
+    """Apply rule 3."""
+    if deciding.outcome == "ok":
+        return "info" if record.may_be_deleted_by(deciding) else "ok"
+    if any(call.verb == "update" and call.error == MISSING for call in attempts):
+        return "info"
+    return deciding.outcome
 
 
 # The rows of a register.

@@ -8,7 +8,8 @@ from chaosctl.analysis.checks.check import Check, Timing
 from chaosctl.analysis.checks.evidence import caller_name, key_name, operation_evidence, value_text
 from chaosctl.analysis.checks.final_reads import why_still_lagging
 from chaosctl.analysis.checks.needs import CompleteRun, Succeeded
-from chaosctl.analysis.facts.resurrections import Resurrection, may_read_stale, resurrections_of
+from chaosctl.analysis.facts.deletes import may_read_stale
+from chaosctl.analysis.facts.resurrections import Resurrection, resurrections_of
 from chaosctl.analysis.facts.visibility.accesses import Read
 from chaosctl.analysis.facts.visibility.lag import settle_time_ns
 from chaosctl.analysis.findings.advice import too_few_operations
@@ -26,6 +27,8 @@ class NoResurrection(Check):
 
     It fails if a read that began after the acknowledged delete returns the old value. The usual causes are a delete
     that is missing from a log or a snapshot, and a replica that missed the delete and finds no tombstone.
+
+    Over HTTP, a delete that found nothing counts as acknowledged too, because a proxy may have repeated it.
 
     If the system may serve stale reads, as with `promise = "eventual"`, only the final reads count. A write that the
     deleting node had not seen may then win against the delete, unless a node has returned first the write and then
@@ -98,12 +101,13 @@ def _what_happened(info: RunInfo, delete: Call, read: Call) -> tuple[str, str]:
     """Return a clause for the delete, and one for the read."""
     is_keyed = info.semantics is None or info.semantics.is_keyed
     key, argument = delete.invoked.value if is_keyed else (None, delete.invoked.value)
+    remark = ", which found nothing" if delete.error else ""
     if info.verb_of(delete.invoked.f) == "delete":
         name = key_name(delete, key) if is_keyed else "the value"
         value = value_text(read.result[1] if is_keyed else read.result)
-        deleted = f"{caller_name(delete)} deleted {name} through {delete.node}"
+        deleted = f"{caller_name(delete)} deleted {name} through {delete.node}{remark}"
         return deleted, f"{read.node} returned {name} again: {value}"
     element = f"element {value_text(argument)}"
     origin = f" from {key_name(delete, key)}" if is_keyed else ""
-    removed = f"{caller_name(delete)} removed {element}{origin} through {delete.node}"
+    removed = f"{caller_name(delete)} removed {element}{origin} through {delete.node}{remark}"
     return removed, f"{read.node} returned the removed {element}"

@@ -13,10 +13,11 @@ from msgspec.structs import replace
 from chaosctl.analysis.checks.check import Check, Timing
 from chaosctl.analysis.checks.evidence import caller_name, count_text, key_name, operation_evidence, value_text
 from chaosctl.analysis.checks.needs import CompleteRun, Sent
+from chaosctl.analysis.facts.deletes import may_read_stale
 from chaosctl.analysis.facts.phases import Phases
 from chaosctl.analysis.facts.records import RecordHistory, RecordIndex, id_in, records_of
-from chaosctl.analysis.facts.resurrections import may_read_stale
-from chaosctl.analysis.facts.tombstones import unjudged_records, value_found
+from chaosctl.analysis.facts.reused_ids import unjudged_records
+from chaosctl.analysis.facts.tombstones import value_found
 from chaosctl.analysis.facts.visibility.pages import (
     PAGE_ADVICE,
     may_have_unread_pages,
@@ -53,9 +54,6 @@ def judge_ids(recording: Recording) -> CheckResult:
     why = f"No two of {record_count} records had the same ID at once."
     if unjudged := unjudged_records(recording):
         counts["unjudged_records"] = len(unjudged)
-        return passed(why, **counts).with_detail(
-            f"{len(unjudged)} are not judged, because a late update may have reached the next record with its ID."
-        )
     return passed(why, **counts)
 
 

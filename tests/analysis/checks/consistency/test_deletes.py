@@ -11,6 +11,7 @@ from tests.analysis.checks.recording_builder import RecordingBuilder
 
 STORE = Semantics("register", {"get": "read", "put": "write", "drop": "delete"})
 SET = Semantics.with_usual_names("set", is_keyed=False)
+HTTP = {"has_http_operations": True}
 
 
 def store_run(text: str, **info_fields) -> RecordingBuilder:
@@ -49,6 +50,39 @@ def test_a_delete_is_a_write_of_nothing(history, linearizable, no_resurrection, 
     assert run.check("linearizable").result == linearizable
     assert run.check("no-resurrection").result == no_resurrection
     assert lost_writes(run.recording()).lost_count == lost
+
+
+@pytest.mark.parametrize("data_type", ["register", "set"])
+@pytest.mark.parametrize(
+    ("error", "status", "settings", "allowed"),
+    [
+        ("key-does-not-exist", 0, {}, {"stays"}),
+        ("key-does-not-exist", 0, HTTP, {"goes"}),
+        ("key-does-not-exist", 0, HTTP | {"promises": ("eventual",)}, {"stays", "goes"}),
+        ("precondition-failed", 404, HTTP, {"stays", "goes"}),
+        ("precondition-failed", 409, HTTP, {"stays"}),
+    ],
+)
+@pytest.mark.parametrize("end", ["stays", "goes"])
+def test_an_http_delete_that_finds_nothing_may_have_deleted(data_type, error, status, settings, allowed, end):
+    stays = end == "stays"
+    rejection = {"outcome": f"fail:{error}", "status": status}
+    if data_type == "set":
+        run = RecordingBuilder(semantics=SET, nodes=1, **settings)
+        run.then("add", value=7, result=7).then("remove", value=7, **rejection)
+        run.call("read", FINAL_READS_MS, FINAL_READS_MS + 1, result=[7] if stays else [], final=True)
+    else:
+        run = RecordingBuilder(semantics=STORE, nodes=1, **settings)
+        run.then("put", value=[1, 7], result=[1, 7]).then("drop", value=[1, None], **rejection)
+        found = [1, 7 if stays else None]
+        run.call("get", FINAL_READS_MS, FINAL_READS_MS + 1, value=[1, None], result=found, final=True)
+
+    is_allowed = end in allowed
+    assert lost_writes(run.recording()).lost_count == (0 if is_allowed else 1)
+    assert (run.check("durability").result != "fail") == is_allowed
+    if is_allowed:
+        checks = ("linearizable", "set-full", "set-no-stale-reads") if data_type == "set" else ("eventual-consistency",)
+        assert [name for name in checks if run.check(name).result == "fail"] == []
 
 
 def test_a_write_after_a_delete_can_be_lost():

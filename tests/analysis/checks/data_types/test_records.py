@@ -24,8 +24,12 @@ EVENTUAL = {"promises": ("eventual",), "allows_stale_reads": True, "nodes": 2}
         ("create 1 id=5; delete 1 fail; read 1 none", "fail"),
         ("create 1 id=5; delete 1 info; read 1 none; read 1 1", "fail"),
         ("create 1 id=5; update 1 2 missing", "fail"),
-        ("create 1 id=5; delete 1 missing", "fail"),
-        ("create 1 id=5; delete 1; update 1 2 missing", "pass"),
+        ("create 1 id=5; delete 1; update 1 2 missing; read 1 none", "pass"),
+        # A request that a proxy may have repeated.
+        ("create 1 id=5; delete 1 missing; read 1 none", "pass"),
+        ("create 1 id=5; delete 1 missing; read 1 1", "fail"),
+        ("create 1 id=5; read 1 none; delete 1 missing", "fail"),
+        ("create 1 id=5; update 1 2 missing slow; delete 1 info; read 1 2; read 1 none", "pass"),
         # An ID that is used again.
         ("create 1 id=5; delete 1; create 2 id=5; read 1 2; read 2 2", "pass"),
         ("create 1 id=5; delete 1; create 2 info; read 1 2", "pass"),
@@ -61,6 +65,8 @@ def test_each_record_is_a_linearizable_register(history, verdict):
         ("create 1 id=5; update 1 2; update 1 2; crash; read 1 1; final 1 1", 1, 1),
         ("create 1 id=5; update 1 2 info; final 1 1", 0, 0),
         ("create 1 id=5; delete 1; crash; final 1 1", 1, 0),
+        ("create 1 id=5; crash; read 1 1; delete 1 missing; final 1 none", 0, 0),
+        ("create 1 id=5; delete 1 missing; crash; final 1 1", 1, 0),
     ],
 )
 def test_lost_writes_and_stale_reads_are_counted(history, lost, stale):
@@ -78,6 +84,8 @@ def test_lost_writes_and_stale_reads_are_counted(history, lost, stale):
         ("create 1 id=5; delete 1 slow; read 1 1; read 1 none", {}, "pass"),
         ("create 1 id=5; delete 1; create 2 id=5; read 1 2", {}, "pass"),
         ("create 1 id=5; delete 1 info; read 1 1", {}, "unknown"),
+        ("create 1 id=5; delete 1; create 2 id=6; delete 2 missing; crash; final 1 none; final 2 2", {}, "fail"),
+        ("create 1 id=5; delete 1; create 2 id=6; delete 2 missing at=n2; final 1 none; final 2 2", EVENTUAL, "pass"),
         ("create 1 id=5; read 1 1; delete 1", {}, "unknown"),
         ("create 1 id=5; delete 1 slow; update 1 2; read 1 2", {}, "pass"),  # An upsert.
         ("create 1 id=5; delete 1 slow; update 1 2; read 1 2", {"options": REFUSES_DELETED}, "fail"),
@@ -89,6 +97,36 @@ def test_lost_writes_and_stale_reads_are_counted(history, lost, stale):
 )
 def test_a_deleted_record_stays_deleted(history, settings, verdict):
     assert records_run(history, **settings).check("no-resurrection").result == verdict
+
+
+REUSE = "create 7 id=9; delete 7; create 8 id=9; read 7 8"
+RACE = "create 1 id=5; delete 1 slow; update 1 2"
+LATE = "create 1 id=5; update 1 2 info; delete 1"
+
+
+@pytest.mark.parametrize(
+    ("history", "verdict", "unjudged_count"),
+    [
+        (f"{RACE}; final 1 2", "fail", 0),  # Only another ID was used again.
+        (f"{RACE}; read 1 2; create 3 id=5; final 1 3; final 3 3", "fail", 0),
+        (f"{RACE} slow; create 3 id=5; final 1 2; final 3 2", "pass", 2),
+        (f"{LATE}; create 3 id=5; final 1 2; final 3 2", "pass", 2),
+        (f"{LATE}; create 3 id=5; final 1 3; final 3 3", "pass", 0),
+        (f"{LATE}; read 1 2; create 3 id=5; final 1 3; final 3 3", "fail", 0),
+        (f"{LATE}; create 3 id=5; delete 3; final 1 2; final 3 2", "fail", 0),
+        (f"{LATE}; create 3 id=5; crash; final 1 1; final 3 1", "fail", 0),
+        # An indeterminate create may have got the ID.
+        (f"create 3 info; {RACE}; final 1 2", "pass", 1),
+        (f"create 3 fail; {RACE}; final 1 2", "fail", 0),
+        (f"{RACE}; create 3 info; final 1 2", "fail", 0),
+        (f"create 3 info; {RACE}; final 1 2; list 2 3 8", "fail", 0),
+        (f"create 3 info; {RACE}; create 4 id=6; delete 4 slow; update 4 5; final 1 2; final 4 5", "fail", 1),
+    ],
+)
+def test_a_late_update_is_excused_only_if_its_own_id_may_have_gone_to_another(history, verdict, unjudged_count):
+    run = records_run(f"{REUSE}; {history}", options=REFUSES_DELETED)
+    assert run.check("no-resurrection").result == verdict
+    assert run.check("unique-ids").counts.get("unjudged_records", 0) == unjudged_count
 
 
 @pytest.mark.parametrize(
@@ -149,6 +187,7 @@ def test_eventually_consistent_records_converge(history, verdict):
         ("create 1 id=5; create 2 id=6", "pass"),
         ("create 1 id=5; create 1 id=5; create 2 id=a", "pass"),
         ("create 1 id=5; delete 1; create 2 id=5", "pass"),
+        ("create 1 id=5; delete 1 missing; create 2 id=5", "pass"),
         ("create 1 id=5; create 2 id=5 slow; delete 1 info", "pass"),
         ("create 1 id=5; create 2 id=5; delete 1", "fail"),
         ("create 1 id=5; delete 1 fail; create 2 id=5", "fail"),
