@@ -18,6 +18,7 @@ from msgspec.structs import replace
 
 from chaosctl.recording.event_types.runner import NotRecovered
 from chaosctl.recording.events import events_of
+from chaosctl.recording.rate_limits import find_crowded_out
 from chaosctl.recording.recording import Recording, cached_per_recording
 from chaosctl.recording.records import NOT_SENT, Operation, Outcome
 from chaosctl.recording.semantics import KEY_NOUN
@@ -58,6 +59,11 @@ class Call(msgspec.Struct, gc=False):
     def has_result(self) -> bool:
         """Whether it succeeded, or was rejected by a business rule of the application."""
         return self.completed is not None and self.completed.is_result
+
+    @property
+    def is_own(self) -> bool:
+        """Whether chaosctl has added it to the workload: it is part of the preflight, a probe or a final read."""
+        return self.due_ns < 0 or self.invoked.probe or self.invoked.final
 
     @property
     def due_ns(self) -> int:
@@ -177,22 +183,36 @@ def successful_calls(recording: Recording, *verbs: str, final: bool = False) -> 
 def workload_calls(recording: Recording) -> list[Call]:
     """Return the calls that count for availability and latency.
 
-    This excludes three kinds of operations that the runner adds to the workload: the preflight, probes and the final
-    reads. It also excludes operations that were still within their timeout when an interrupted run ended, because they
-    might have succeeded. A rejection counts as a failure here if the system had begun to reject that operation
-    permanently.
+    This excludes chaosctl's own operations, and those that they have `crowded_out`. It also excludes operations that
+    were still within their timeout when an interrupted run ended, because they might have succeeded. A rejection counts
+    as a failure here if the system had begun to reject that operation permanently.
     """
     last_ns = recording.operations[-1].time if recording.operations else 0
     rejected_since_ns = permanently_rejected(recording)
+    left_out = crowded_out(recording)
     calls = []
     for call in _all_calls(recording):
-        is_preflight = call.due_ns < 0
         may_still_complete = call.completed is None and call.deadline_ns > last_ns
-        if not (is_preflight or call.invoked.probe or call.invoked.final or may_still_complete):
+        if not (call.is_own or may_still_complete or call.invoked.index in left_out):
             since_ns = rejected_since_ns.get((call.node, call.invoked.f), END_OF_TIME)
             is_outage = call.last.refused and call.ended_ns > since_ns
             calls.append(call.as_failed() if is_outage else call)
     return calls
+
+
+@cached_per_recording
+def crowded_out(recording: Recording) -> set[int]:
+    """Return the indexes of the invocations whose 429 is chaosctl's doing, and so no failure (`rate_limits.py`)."""
+    limited = [call for call in _all_calls(recording) if call.last.retry_after]
+    if not limited:
+        return set()
+    rows = find_crowded_out(
+        limited=[call.last for call in limited if not call.is_own],
+        accepted=(call.last for call in _all_calls(recording) if call.is_own and call.has_result),
+        fault_starts_ns=[row.time for row in recording.faults if row.phase == "applied"],
+    )
+    explained = {row.index for row in rows}
+    return {call.invoked.index for call in limited if call.is_own or call.last.index in explained}
 
 
 def permanently_rejected(recording: Recording) -> dict[tuple[str, str], int]:

@@ -26,6 +26,9 @@ NO_REPLY_ERRORS = frozenset({"net-timeout", "connection-refused", "connection-br
 CANNOT_SERVE = error_name(ErrorCode.TEMPORARILY_UNAVAILABLE)
 """The error of a node that is temporarily unavailable and has changed nothing, so a client may retry on another."""
 
+REJECTED_REPEAT = error_name(ErrorCode.KEY_ALREADY_EXISTS)
+"""The error of a write that got a status such as 400, after another of its attempts may have taken effect."""
+
 NOT_SENT = "not-sent"
 """The error of an operation that was due, but that no client sent."""
 
@@ -55,6 +58,8 @@ class Operation(msgspec.Struct, kw_only=True, omit_defaults=True, gc=False):
     """The error's name, optionally followed by a message."""
     status: int = 0
     """The HTTP status of an error, or 0 if no response came. It may also be 0 if the error's meaning is known."""
+    retry_after: int = 0
+    """With the status 429, nanoseconds for which the service has asked its client to wait. Otherwise 0."""
     timer: TimerSetting | None = None
     """The timer of the pattern whose expiry caused the error."""
     no_connection: bool = False

@@ -32,7 +32,7 @@ from chaosctl.analysis.findings.overload import (
 from chaosctl.analysis.findings.result import Advice
 from chaosctl.analysis.metrics.chance import MIN_STREAKS
 from chaosctl.faults.row import FaultRow
-from chaosctl.recording.calls import Call, calls_named, calls_of
+from chaosctl.recording.calls import Call, calls_named, calls_of, crowded_out
 from chaosctl.recording.events import was_emitted
 from chaosctl.recording.recording import Recording
 from chaosctl.recording.records import ORDINARY_REJECTIONS
@@ -114,6 +114,8 @@ def _window_before(recording: Recording, fault_ns: int) -> _SteadyWindow:
         start_ns = max(start_ns, startup_end_ns)
 
     finished = [call for call in calls_of(recording) if call.completed and call.ended_ns < fault_ns]
+    rate_limited = crowded_out(recording)
+    finished = [call for call in finished if call.invoked.index not in rate_limited]
     calls = [call for call in _without_healthy_refusals(finished) if call.ended_ns >= start_ns]
     return _SteadyWindow(start_ns, fault_ns, without_lock_conflicts(recording, calls))
 

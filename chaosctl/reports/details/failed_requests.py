@@ -20,7 +20,7 @@ from chaosctl.analysis.metrics.failed_requests import NUMBER, FailureReason, fai
 from chaosctl.faults.fault import Fault
 from chaosctl.faults.link_faults import Bandwidth, Delay
 from chaosctl.faults.node_faults import Disk
-from chaosctl.recording.calls import Call, calls_of, workload_calls
+from chaosctl.recording.calls import Call, calls_of, crowded_out, workload_calls
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.recording import Recording
 from chaosctl.recording.records import CANNOT_SERVE, NOT_SENT
@@ -77,6 +77,12 @@ def failures_at_startup(recording: Recording) -> int:
     return sum(demand.is_left_out(call) and not call.is_in_time for call in workload_calls(recording))
 
 
+def crowded_out_count(recording: Recording) -> int:
+    """Return how many requests of the load got a 429 because of chaosctl's own. No metric counts them."""
+    indexes = crowded_out(recording)
+    return sum(call.invoked.index in indexes and not call.is_own for call in calls_of(recording))
+
+
 def failures_without_fault(recording: Recording) -> list[Call]:
     """Return the requests that a ready service failed before the first fault, also those of the preflight.
 
@@ -89,6 +95,8 @@ def failures_without_fault(recording: Recording) -> list[Call]:
     failures = []
     for call in calls_of(recording):
         if call.has_result or call.completed is None or call.invoked.probe or call.invoked.final:
+            continue
+        if call.invoked.index in crowded_out(recording):
             continue
         is_declined = call.error == NOT_SENT or (call.error == CANNOT_SERVE and not call.last.status)
         is_first_redirect = call.due_ns < 0 and call.last.status in (HTTPStatus.FOUND, HTTPStatus.SEE_OTHER)

@@ -9,6 +9,7 @@ as the answer to a compare-and-set that expected the wrong value, does not count
 
 from collections import Counter
 from collections.abc import Iterator
+from http import HTTPStatus
 
 from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.metrics.demand import demand_of
@@ -17,12 +18,16 @@ from chaosctl.recording.event_types.runner import ScenarioLearned
 from chaosctl.recording.events import events_of
 from chaosctl.recording.recording import Recording
 from chaosctl.recording.records import CANNOT_SERVE, NOT_SENT
-from chaosctl.support.text import printable
+from chaosctl.reports.wording.formatting import join_nonempty
+from chaosctl.support.text import abbreviate, printable, shorten
 
 NOTABLE_SHARE = 0.1
 """An HTTP status gets a hint if at least this share of the operations ended in it. An election fails fewer."""
 
 MIN_NOTABLE_COUNT = 5
+
+MAX_BODY_CHARS = 90
+"""With the words before it, a quote fits two lines."""
 
 
 def rejections_note(recording: Recording) -> str:
@@ -50,20 +55,11 @@ def undeclared_status_hints(recording: Recording) -> Iterator[str]:
     Only the user knows whether that status means that nothing was changed. If we assumed so, a write that took effect
     after all would count against the service.
     """
-    if recording.info.load.client_kind != "failover":
-        return
-    calls = _sent_calls(recording)
-    if scenarios := events_of(recording, ScenarioLearned):
-        # The requests of a scenario have no table in the experiment file, so there is no place for `refused`.
-        calls = [call for call in calls if call.invoked.f in scenarios[0].other_operations]
+    calls = _calls_with_a_table(recording)
     sent = Counter(call.invoked.f for call in calls)
-    # Leave out the operations that already count as refused, because the key would not help them. For example, a client
-    # takes a failed read to another node whatever the status was.
     failed: Counter[tuple[int, str]] = Counter()
     for call in calls:
-        if call.has_result or call.error == CANNOT_SERVE:
-            continue
-        if call.last.status:
+        if call.last.status and not (call.has_result or call.last.retry_after):
             failed[call.last.status, call.invoked.f] += 1
     for (status, f), count in failed.most_common():
         if count >= max(MIN_NOTABLE_COUNT, NOTABLE_SHARE * sent[f]):
@@ -74,6 +70,37 @@ def undeclared_status_hints(recording: Recording) -> Iterator[str]:
                 " Clients then retry on another node."
             )
             return
+
+
+def server_error_note(recording: Recording) -> str:
+    """Return the most frequent 5xx that the load has got, with one of its responses, or "" if it got none."""
+    errors = [call for call in _sent_calls(recording) if call.last.status >= HTTPStatus.INTERNAL_SERVER_ERROR]
+    if not errors:
+        return ""
+    [(status, count)] = Counter(call.last.status for call in errors).most_common(1)
+    first = next(call for call in errors if call.last.status == status)
+    _request, _status, body = first.last.error_description.partition(f"status {status} ")
+    return join_nonempty(": ", f"{count_text(count, 'request')} got status {status}", shorten(body, MAX_BODY_CHARS))
+
+
+def refused_503_hint(recording: Recording) -> str:
+    """Return the line that would let clients take a 503 to another node, or "" if it would change nothing."""
+    calls = _calls_with_a_table(recording)
+    failed = (call for call in calls if not call.has_result)
+    names = sorted({call.invoked.f for call in failed if call.last.status == HTTPStatus.SERVICE_UNAVAILABLE})
+    if not names or len({call.home for call in calls}) == 1:
+        return ""
+    return f"If clients retry a 503, and it changes nothing, add refused = [503] to {abbreviate(names)}."
+
+
+def _calls_with_a_table(recording: Recording) -> list[Call]:
+    """Return the calls for which `refused` would help. The requests of a scenario have no place for it in the file."""
+    if recording.info.load.client_kind != "failover":
+        return []
+    calls = _sent_calls(recording)
+    if scenarios := events_of(recording, ScenarioLearned):
+        return [call for call in calls if call.invoked.f in scenarios[0].other_operations]
+    return calls
 
 
 def _sent_calls(recording: Recording) -> list[Call]:

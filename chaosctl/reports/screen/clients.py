@@ -20,6 +20,7 @@ from chaosctl.recording.recording import Recording, cached_per_recording
 from chaosctl.reports.details.anomalies import failed_checks
 from chaosctl.reports.details.failed_requests import (
     counted_requests,
+    crowded_out_count,
     failures_at_startup,
     failures_text,
     failures_without_fault,
@@ -115,6 +116,8 @@ def _exception_for(recording: Recording) -> str:
     has_failed_probes = not all(probe.is_in_time for probe in demand_of(recording).steady_probes)
     if has_failed_probes or any(drain.has_dropped_probes for drain in drains_of(recording)):
         return " apart from chaosctl's own"
+    if crowded_out_count(recording):
+        return " apart from 429s that chaosctl caused"
     return ""
 
 

@@ -23,7 +23,12 @@ from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.files.verdict_document import Verdict, VerdictDocument
 from chaosctl.recording.recording import Recording
 from chaosctl.reports.details.anomalies import failed_checks, may_hide_loss
-from chaosctl.reports.details.failed_requests import costly_default, failures_at_startup, failures_without_fault
+from chaosctl.reports.details.failed_requests import (
+    costly_default,
+    crowded_out_count,
+    failures_at_startup,
+    failures_without_fault,
+)
 from chaosctl.reports.details.limits import (
     MAX_NOTE_CHARS,
     circumstances,
@@ -114,6 +119,8 @@ def _adaptations(recording: Recording) -> Iterator[str]:
     if held := outages_of(recording).notable_while_held():
         length = value_text(sum(outage.seconds for outage in held), "s")
         yield f"downtime leaves out {length}, because chaosctl kept the system down"
+    if count := crowded_out_count(recording):
+        yield f"metrics leave out {count_text(count, 'request')}, because chaosctl used up the rate limit"
 
     yield from _late_faults(recording)
 

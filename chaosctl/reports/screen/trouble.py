@@ -35,6 +35,7 @@ from chaosctl.recording.spans import merge_spans, overlapping_spans
 from chaosctl.reports.details.anomalies import failed_checks
 from chaosctl.reports.details.failed_requests import failures_without_fault
 from chaosctl.reports.details.log_quotes import STACK_FRAME, message_of
+from chaosctl.reports.details.rejections import refused_503_hint, server_error_note
 from chaosctl.reports.details.slowness import lasting_slowness
 from chaosctl.reports.details.tables import overall_value
 from chaosctl.reports.screen.values import measured_text
@@ -56,7 +57,9 @@ def troubles_of(run: StoredRun, verdict: VerdictDocument) -> Iterator[str]:
     checks = failed_checks(run).values()
     if not any(check.has_exits for check in checks):
         yield from node_problems(run)
+    yield refused_503_hint(recording)
     yield _failed_requests(run)
+    yield server_error_note(recording)
     yield _error_of_a_suspect(run, verdict)
     if verdict.verdict is Verdict.PASS:
         yield _two_leaders(run)

@@ -1,0 +1,122 @@
+"""Paces chaosctl's own requests, so that they leave a service's rate limit to the load.
+
+Our *own* requests are all that the user has not asked for: the preflight, probes, races, read-backs, repeats and final
+reads. Each goes through `Pacer.submit`, which sends it at once until the service responds with 429. From then on, their
+rate follows TCP's congestion control (RFC 5681):
+
+    a 429                       nothing is sent until `Retry-After` has passed, and the rate is halved
+    a success under load        the rate grows by about 1/s in each second, since the next 429 may hit the load
+    a success without load      the rate grows by 1/s, so that it soon doubles
+
+The load itself is never paced, because its users would not wait either.
+"""
+
+from collections import deque
+from collections.abc import Callable
+
+from chaosctl.runner.routes import Route
+from chaosctl.runner.runtimes.runtime import Runtime
+from chaosctl.support.units import NS_PER_S
+
+MIN_RATE = 5.0
+"""Requests per second between two waits. It only keeps a run short: a lower limit makes us wait more often."""
+
+MAX_WAITING = 4
+"""While so many requests wait, clients add none that a run can do without, such as a repeat."""
+
+
+class Pacer:
+    """The queue of our own requests. It keeps the runtime's time, because that of the run jumps at time 0."""
+
+    def __init__(self, runtime: Runtime) -> None:
+        self._runtime = runtime
+        self._rate: float | None = None  # None until the first 429.
+        self._waiting: deque[Callable[[], None]] = deque()
+        self._waiting_since_ns = 0
+        self._next_send_ns = 0
+        self._hold_end_ns = 0
+        self._served_ns: deque[int] = deque()  # When our own requests were served, within the last second.
+        self._hopeless_route: Route | None = None  # It has outlasted our patience, and has not been served since.
+
+        self.patience_ns = 0
+        """Bounds each wait, and how long one request is sent again, because `Retry-After` is untrusted."""
+        self.waited_ns = 0
+        """For how long, in all, some request has waited."""
+
+    @property
+    def is_slowed(self) -> bool:
+        return self._rate is not None
+
+    @property
+    def is_idle(self) -> bool:
+        return not self._waiting
+
+    @property
+    def is_holding(self) -> bool:
+        """Whether a `Retry-After` has yet to pass."""
+        return self._runtime.now_ns() < self._hold_end_ns
+
+    @property
+    def has_room(self) -> bool:
+        """Whether a request that is optional may be added."""
+        return len(self._waiting) < MAX_WAITING and not self.is_holding
+
+    def submit(self, send: Callable[[], None]) -> None:
+        """Call `send` as soon as the pace permits, in the order of submission."""
+        if self._rate is None:
+            send()
+            return
+        self._waiting.append(send)
+        if len(self._waiting) == 1:
+            self._waiting_since_ns = self._runtime.now_ns()
+            self._send_next()
+
+    def saw_served(self, route: Route, *, is_under_load: bool) -> None:
+        """Note that one of our own requests got a result."""
+        self._served_ns.append(self._runtime.now_ns())
+        self._forget_old_successes()
+        if route == self._hopeless_route:
+            self._hopeless_route = None
+        if self._rate is not None:
+            self._rate += 1 / self._rate if is_under_load else 1
+
+    def saw_rate_limit(self, retry_after_ns: int, *, is_own: bool) -> None:
+        """Slow down after a 429, to one of our own requests or to the load."""
+        self._forget_old_successes()
+        is_caused_by_load = not is_own and self.is_slowed and (self.is_holding or not self._served_ns)
+        if is_caused_by_load or self._hopeless_route:  # To wait for their end would starve our own requests.
+            return
+        if not self.is_holding:  # The other requests that were in flight tell nothing new about the rate.
+            self._rate = max(MIN_RATE, len(self._served_ns) / 2)
+        hold_end_ns = self._runtime.now_ns() + min(retry_after_ns, self.patience_ns)
+        self._hold_end_ns = max(self._hold_end_ns, hold_end_ns)
+
+    def gives_up(self, route: Route, age_ns: int) -> bool:
+        """Return whether an own request of this age should end with its 429, instead of being sent again.
+
+        After one has given up, all do until its route is served again. So a quota that is used up costs only one wait.
+        """
+        if self._hopeless_route is None and age_ns >= self.patience_ns:
+            self._hopeless_route = route
+        return self._hopeless_route is not None
+
+    def _send_next(self) -> None:
+        """Send the first request if its time has come. Exactly one timer is set for as long as any request waits."""
+        assert self._rate is not None, "requests wait only after a 429"
+        now_ns = self._runtime.now_ns()
+        due_ns = max(self._next_send_ns, self._hold_end_ns)
+        if now_ns < due_ns:
+            self._runtime.call_at(due_ns, self._send_next)
+            return
+        send = self._waiting.popleft()
+        self._next_send_ns = now_ns + round(NS_PER_S / self._rate)
+        if self._waiting:
+            self._runtime.call_at(self._next_send_ns, self._send_next)
+        else:
+            self.waited_ns += now_ns - self._waiting_since_ns
+        send()
+
+    def _forget_old_successes(self) -> None:
+        since_ns = self._runtime.now_ns() - NS_PER_S
+        while self._served_ns and self._served_ns[0] < since_ns:
+            self._served_ns.popleft()
