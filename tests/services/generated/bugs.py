@@ -9,8 +9,11 @@ from tests.services.generated.shop.store import Store
 
 
 class Bug(Store):
-    violates: str
+    violates = ""
     """The check that must fail."""
+
+    threshold = ""
+    """For a bug that damages no data: a threshold that the correct service meets, and this one must miss."""
 
     needs_restart = True
     """Without this, the bug shows in a run that has no faults."""
@@ -142,6 +145,21 @@ class CachesPerReplica(Bug):
         self.notes.pop(order.position, None)
 
 
+class FailsSomeReads(Bug):
+    """The other replica would have served the read, but a user gets the error."""
+
+    threshold = "availability >= 100%"
+    needs_restart = False
+    habits = "replicas=2 rate_limit=none"
+
+    reads = count(1)
+
+    def read(self, order_id, owner):
+        if next(self.reads) in range(20, 1000, 5):  # The preflight has fewer reads.
+            raise ValueError("cannot decode the order")
+        return super().read(order_id, owner)
+
+
 BUGS = {
     "forgets-deletes": ForgetsDeletes,
     "forgets-updates": ForgetsUpdates,
@@ -154,4 +172,5 @@ BUGS = {
     "cannot-read-old-records": CannotReadOldRecords,
     "update-revives": UpdateRevives,
     "caches-per-replica": CachesPerReplica,
+    "fails-some-reads": FailsSomeReads,
 }

@@ -1,5 +1,6 @@
 """Draws the service that a number stands for."""
 
+from dataclasses import replace
 from random import Random
 
 from tests.services.generated.bugs import BUGS
@@ -15,9 +16,12 @@ def draw_service(number: int) -> Service:
     if remainder == 0:
         bug = list(BUGS)[turn % len(BUGS)]
         words += [f"bug={bug}", *BUGS[bug].habits.split()]
-    if {"ids=reused", "deletes=soft"} <= set(Service.from_words(words).words):
-        words.append("ids=serial")  # A row that stays keeps its ID.
-    return Service.from_words(words)
+    service = Service.from_words(words)
+    if service.ids == "reused" and service.deletes == "soft":
+        service = replace(service, ids="serial")  # A row that stays keeps its ID.
+    if service.bug and service.changes_empty_reads:
+        service = replace(service, new_field="no")  # It could leave the bug unproven.
+    return service
 
 
 def _draw_value(number: int, habit: str) -> str:

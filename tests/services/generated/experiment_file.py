@@ -31,8 +31,10 @@ LOGIN_HEADERS = {
 
 
 def experiment_file(service: Service, faults: str = PAUSE_CRASH_AND_STOP, duration: str = "5s") -> str:
-    if service.bug and not BUGS[service.bug].needs_restart:
+    bug = BUGS.get(service.bug)
+    if bug and not bug.needs_restart:
         faults = "[]"
+    thresholds = [bug.threshold] if bug and bug.threshold else []
     start = [sys.executable, "-m", "tests.services.generated.shop.server", "{port:80}", "{data}", *service.words]
     return f"""
 name = "shop"
@@ -41,6 +43,7 @@ wait_for_recovery = true
 recovery_timeout = "10s"
 faults = {faults}
 workload.timeout = "10s"
+expect.thresholds = {json.dumps(thresholds)}
 system.nodes = {service.replicas}
 
 [system.service]

@@ -157,6 +157,11 @@ class Service:
         plainest = asdict(Service())
         return [f"{name}={value}" for name, value in asdict(self).items() if value != plainest[name]]
 
+    @property
+    def changes_empty_reads(self) -> bool:
+        """Whether the read of a missing record gains a field. That might report an error, so `unknown` is right."""
+        return self.missing == "null" and self.envelope == "yes" and self.new_field == "yes"
+
 
 HABITS = {name: get_args(hint) for name, hint in get_type_hints(Service).items() if get_origin(hint) is Literal}
 """The values of each habit."""

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.conftest import ends_as, fails_given_time, plan_of
+from tests.conftest import ends_as, fails_given_time, plan_of, skip_at_end
 from tests.services.generated.bugs import BUGS
 from tests.services.generated.drawing import BUG_PERIOD, draw_service
 from tests.services.generated.experiment_file import experiment_file
@@ -11,14 +11,30 @@ from tests.services.generated.habits import HABITS, Service
 NIGHTLY_NUMBERS = range(2 * BUG_PERIOD * len(BUGS))
 """Each bug comes twice, with other habits."""
 
+RARE_COMBINATIONS = [
+    "missing=null envelope=yes new_field=yes",
+    "login=csrf replicas=2",
+    "login=guest replicas=2",
+    "ids=reused deletes=later proxy=repeats",
+    "pages=hal filtered_pages=yes page_size=7 order=newest-first",
+]
+"""Habits that are hard only together, and that the numbers may miss."""
+
 ONE_CRASH = '[{ kind = "crash", target = "n1", at = "1s", duration = "100ms" }]'
 
 
 def assert_right_verdict(run, service):
     verdict = run.finished.verdict
-    if service.bug:
-        assert fails_given_time(BUGS[service.bug].violates, run.finished.recording), run.why
+    bug = BUGS.get(service.bug)
+    if bug and bug.threshold:
+        [threshold] = verdict.thresholds
+        assert threshold.result == "fail" or (threshold.result == "unknown" and skip_at_end(verdict.disturbance))
+    elif bug:
+        assert fails_given_time(bug.violates, run.finished.recording), run.why
         assert ends_as(verdict, "fail"), run.why
+    elif service.changes_empty_reads:
+        assert ends_as(verdict, "unknown"), run.why
+        assert "`missing`" in run.why
     else:
         assert ends_as(verdict, "pass"), run.why
         assert all("ok" in run.outcomes(name) for name in ("create", "read", "update", "delete", "list"))
@@ -45,6 +61,14 @@ def test_a_service_gets_its_verdict_after_one_crash(on_processes, words):
 def test_a_drawn_service_gets_its_verdict(on_processes, number):
     service = draw_service(number)
     print(*service.words)  # pytest shows this if the test fails.
+    assert_right_verdict(on_processes(experiment_file(service)), service)
+
+
+@pytest.mark.conformance
+@pytest.mark.processes
+@pytest.mark.parametrize("words", RARE_COMBINATIONS)
+def test_a_rare_combination_gets_its_verdict(on_processes, words):
+    service = Service.from_words(words.split())
     assert_right_verdict(on_processes(experiment_file(service)), service)
 
 
