@@ -16,6 +16,7 @@ from urllib.parse import unquote
 from chaosctl.experiment.literal_secrets import EMBEDDED_SECRETS, SECRET_KEY
 from chaosctl.services.compose.project import ComposeProject, ComposeService
 from chaosctl.support import masking
+from chaosctl.support.randomness import looks_random
 
 LIKELY_SECRET_VARIABLE = re.compile(
     r"(^|_)(secrets?|passwords?|tokens?|credentials?|pat|pw)(_|$)|(keys?|key_base|salt|pepper|pwd|dsn)$", re.IGNORECASE
@@ -37,14 +38,6 @@ URL = re.compile(r"\w://(?:(?P<login>[^/]*)@)?[^/?#]*(?P<rest>.*)")
 
 PLAIN_PATH = re.compile(r"(.*/)?(v\d|[a-z_-]*)/?")
 """A path that ends in a word, such as /webhooks/payment."""
-
-RUN = re.compile(r"[A-Z]?[a-z]+|[A-Z]+(?![a-z])|\d+")
-"""A word or a number. A name has long runs, as in "Oauth2Client". A random text has short ones, or is huge."""
-
-HUGE_RUN = re.compile(r"[a-z]{20}|[A-Z]{20}|[0-9a-f-]{20}|(?=[A-Za-z]{,15}\d)[A-Za-z0-9]{16}")
-MIN_MEAN_RUN_CHARS = 4
-MIN_RANDOM_CHARS = 8
-MIN_RANDOM_CHARS_WITH_CAPITALS = 6
 
 
 def hide_project_secrets(project: ComposeProject) -> None:
@@ -105,13 +98,4 @@ def _secrets_by_look(service: ComposeService) -> Iterator[tuple[str, str]]:
                     yield name, url["rest"].rstrip("/").rpartition("/")[2]  # Whoever knows this may call it.
             elif word.startswith("/"):
                 parts = word.split("/")
-            yield from ((name, part) for part in parts if _looks_random(part))
-
-
-def _looks_random(word: str) -> bool:
-    for piece in re.findall("[A-Za-z0-9]+", word):
-        run_count = len(RUN.findall(piece))
-        min_chars = MIN_RANDOM_CHARS if piece.islower() else MIN_RANDOM_CHARS_WITH_CAPITALS  # Spares "utf8mb4".
-        if run_count > 2 and min_chars <= len(piece) < MIN_MEAN_RUN_CHARS * run_count:
-            return True
-    return bool(HUGE_RUN.search(word))
+            yield from ((name, part) for part in parts if looks_random(part))
