@@ -24,6 +24,7 @@ import msgspec
 
 from chaosctl.node.host import Settings
 from chaosctl.runner.data_folders import remove_disk, small_disk
+from chaosctl.runner.data_folders.private_folder import remove_private_folder
 from chaosctl.runner.data_folders.shared_memory import remove_shared_memory
 from chaosctl.runner.data_folders.short_paths import remove_short_path
 
@@ -89,6 +90,7 @@ def remove_data(run: Path, nodes: Collection[str]) -> None:
     `nodes` names the nodes that are servers themselves, such as etcd, which reserves 120 MB per node. Both the runner
     and the supervisor call this, because either of them may be killed.
     """
+    remove_private_folder(run)
     for file in list(run.glob(f"nodes/*/{REQUEST_FILE_PREFIX}*")):
         file.unlink(missing_ok=True)
     folders = list(run.glob("servers/*/data"))

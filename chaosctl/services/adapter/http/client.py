@@ -23,15 +23,9 @@ from base64 import b64encode
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
-from email.message import Message
 from functools import cached_property, lru_cache
 from http.client import HTTP_PORT, HTTPS_PORT
-from http.cookiejar import CookieJar, DefaultCookiePolicy
-from io import BytesIO
-from typing import Any
 from urllib.parse import unquote_to_bytes, urlsplit
-from urllib.request import Request
-from urllib.response import addinfourl
 
 from chaosctl.services.adapter.http.messages import Response, ResponseReader, encode_request
 from chaosctl.services.adapter.in_flight import IN_FLIGHT, SentRequest
@@ -50,17 +44,13 @@ MICROSECONDS_PER_SECOND = 1_000_000
 class HttpClient:
     """Sends requests from any thread, on the connection that was used last.
 
-    `hostname` is the name that certificates must have, if that is not the host of the URL. Without `cookies`, the
-    client ignores those that it gets.
+    `hostname` is the name that certificates must have, if that is not the host of the URL.
     """
 
-    def __init__(
-        self, timeout_s: float, ca_file: str | None = None, hostname: str | None = None, cookies: Cookies | None = None
-    ) -> None:
+    def __init__(self, timeout_s: float, ca_file: str | None = None, hostname: str | None = None) -> None:
         self.timeout_s = timeout_s
         self._ca_file = ca_file
         self._hostname = hostname
-        self._cookies = cookies
         self._lock = threading.Lock()
         self._idle: dict[str, list[_Connection]] = defaultdict(list)
         # By origin: how many new connections are still waiting for their first answer after MAX_FIRST_ANSWER_MS.
@@ -73,9 +63,8 @@ class HttpClient:
         complete response came, so that it may have had one.
         """
         origin, target, url_headers = _split_url(url)
-        cookie_header = self._cookies.header_for(url) if self._cookies else {}
         try:
-            request = encode_request(method, target, {**url_headers, **cookie_header, **headers}, body)
+            request = encode_request(method, target, {**url_headers, **headers}, body)
         except ValueError as error:
             raise Rejected(f"{method} {url}: {error}") from error
 
@@ -87,8 +76,6 @@ class HttpClient:
             raise Indeterminate(f"{method} {url}: {error}") from error
         finally:
             self._release(origin, connection)
-        if self._cookies and response.cookies:
-            self._cookies.store(url, response.cookies)
         return response
 
     def close(self) -> None:
@@ -186,43 +173,6 @@ def _basic_authorization(credentials: str) -> str:
     """Return the header for the "user:password" of a URL (RFC 7617)."""
     user, _, password = credentials.partition(":")
     return f"Basic {b64encode(unquote_to_bytes(f'{user}:{password}')).decode()}"
-
-
-class _AnyNodePolicy(DefaultCookiePolicy):
-    """Ignores `Secure` and `Domain`, which describe the site in production, and not the addresses of a run's nodes."""
-
-    def _allow(self, *_arguments: Any, **_keywords: Any) -> bool:
-        return True
-
-    set_ok_domain = return_ok_domain = domain_return_ok = return_ok_secure = _allow
-
-
-class Cookies:
-    """The cookies that a service has set, which go to all its nodes. Clients in any thread may share them."""
-
-    def __init__(self) -> None:
-        self._jar = CookieJar(_AnyNodePolicy())  # It works only with the objects of urllib.
-        self._lock = threading.Lock()
-        self.values: list[str] = []
-        """Those of the current cookies, which callers mask in error messages."""
-
-    def header_for(self, url: str) -> dict[str, str]:
-        """Return the Cookie header of a request, or no header."""
-        if not self.values:
-            return {}
-        request = Request(url)
-        with self._lock:
-            self._jar.add_cookie_header(request)
-        return request.unredirected_hdrs
-
-    def store(self, url: str, cookies: list[str]) -> None:
-        """Take the values of the Set-Cookie headers of a response."""
-        headers = Message()
-        for cookie in cookies:
-            headers.add_header("Set-Cookie", cookie)
-        with self._lock, addinfourl(BytesIO(), headers, url) as response:
-            self._jar.extract_cookies(response, Request(url))  # type: ignore[arg-type]  # It needs only info().
-            self.values = [cookie.value or "" for cookie in self._jar]
 
 
 class _Connection:

@@ -1,35 +1,40 @@
-"""Sends the requests of an experiment file to one node of an HTTP service, and keeps the login that they share.
+"""Sends the requests of an experiment file to one node of an HTTP service, with the cookies and login of the clients.
 
 A request is a template, and `values` fill its placeholders:
 
-    values = session.logged_in_values() | {"key": 7}         # Logs in if there is no token.
+    values = session.logged_in_values() | {"key": 7}         # Logs in if nobody has yet.
     response = session.send(RequestTemplate("GET", "/kv/{key}"), values)
 
-If the service answers 401, the session forgets the token, and the next request logs in again. `send` never repeats
-a request, not even a GET: it may change something. It only follows the redirects 307 and 308, and only to the places
-that `redirects.py` permits.
+If the service demands a login, the session logs in again and repeats the request, which has changed nothing.
+`logins.py` says how the nodes share logins. No other request is repeated, not even a GET: it may change something.
+We only follow the redirects 307 and 308, and only to the places that `redirects.py` permits.
 """
 
 import socket
-import threading
+from collections.abc import Callable, Container
 from contextlib import closing
+from functools import partial
 from http import HTTPStatus
 from urllib.parse import urlsplit
+from uuid import uuid4
 
 import msgspec
 
 from chaosctl.experiment.placeholders import PlaceholderValues, as_text, fill_text, placeholders
-from chaosctl.services.adapter.http.client import Cookies, HttpClient
+from chaosctl.services.adapter.http.client import HttpClient
+from chaosctl.services.adapter.http.cookies import Jar, cookie_header, parse_cookies, with_cookies
 from chaosctl.services.adapter.http.exchange import Exchange, RequestMismatch
 from chaosctl.services.adapter.http.json_paths import ABSENT, parse_body, suggest_path
+from chaosctl.services.adapter.http.logins import ClientState, Credentials, Login, NodeLogin
 from chaosctl.services.adapter.http.messages import RelayedRequest, Response
 from chaosctl.services.adapter.http.options import HttpOptions, NodeAddress, RequestTemplate
 from chaosctl.services.adapter.http.redirects import Redirects, stop_at_secret
-from chaosctl.services.adapter.http.statuses import FORM_REDIRECT_STATUSES, REDIRECT_STATUSES
+from chaosctl.services.adapter.http.statuses import FORM_REDIRECT_STATUSES, LOGIN_REQUIRED_STATUSES, REDIRECT_STATUSES
+from chaosctl.services.adapter.http.tokens import tokens_in
 from chaosctl.services.adapter.notices import NOTICES
-from chaosctl.services.adapter.stopwatch import STOPWATCH
+from chaosctl.services.adapter.shared_state import SharedState
 from chaosctl.services.servers.system import Indeterminate, Rejected
-from chaosctl.support.masking import MIN_SECRET_BYTES, TokenMask, mask_bytes
+from chaosctl.support.masking import TokenMask, mask_bytes
 
 MAX_REDIRECTS = 5
 
@@ -39,7 +44,11 @@ MAX_SHOWN_CHARACTERS = 300
 CREDENTIAL_HEADERS = ("authorization", "proxy-authorization", "cookie")
 """The headers whose values are secrets, whatever they look like."""
 
-LOGIN_REQUIRED_STATUSES = (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN)
+MAX_RECENT_COOKIES = 1000
+"""How many values of cookies are masked in errors. A service may change a cookie with each response."""
+
+Attempt = Callable[[PlaceholderValues, Login | None], Response]
+"""Sends one request with these values, and with the cookies of this login."""
 
 
 class LoginFailed(Rejected):
@@ -60,32 +69,42 @@ class HttpSession:
         self._options = options
         self._node_values = node_values
         self._timeout_s = timeout_s
-        self._cookies = Cookies()
-        self._client = HttpClient(timeout_s, options.ca_file, options.tls_name, self._cookies)
-        # A scenario keeps its own cookies, so its requests go through a client without ours.
+        self._node = str(node_values["name"])
+        self._client = HttpClient(timeout_s, options.ca_file, options.tls_name)
         self._relay_client = HttpClient(timeout_s, options.ca_file, options.tls_name)
 
         self.ready_url = fill_text(options.ready, node_values)
         ready = urlsplit(self.ready_url)
         self._origin = f"{ready.scheme}://{ready.netloc}"
-        self._address = NodeAddress(str(node_values["name"]), [self._origin])
+        self._address = NodeAddress(self._node, [self._origin])
         self._redirects = Redirects([self._address, *options.node_addresses], options.allowed)
 
-        self._login_lock = threading.Lock()
-        self._token: str | None = None
+        self._state = SharedState(options.shared_file, ClientState())
+        self._login = NodeLogin(self._node, self._state, self._log_in, timeout_s)
+        self._ended_login_id = ""
         self._tokens = TokenMask()  # Expired tokens must be masked too.
+        self._recent_cookies = TokenMask(limit=MAX_RECENT_COOKIES)
 
-    def send(self, request: RequestTemplate, values: PlaceholderValues, max_redirects: int = MAX_REDIRECTS) -> Response:
-        """Fill in a request, send it and follow redirects. Forget the token if the service rejects it."""
-        return self._send_with(self._client, request, values, max_redirects)
+    def send(
+        self,
+        request: RequestTemplate,
+        values: PlaceholderValues,
+        max_redirects: int = MAX_REDIRECTS,
+        statuses_meaning_no: Container[int] = (),
+    ) -> Response:
+        """Fill in a request, send it and follow redirects. A status in `statuses_meaning_no` demands no login."""
+        attempt = partial(self._send_as, self._client, request, max_redirects)
+        return self._with_logins(attempt, request, values, statuses_meaning_no)
 
     def send_slow(self, request: RequestTemplate, values: PlaceholderValues, timeout_s: float) -> Response:
         """Like `send`, with another timeout."""
-        self._client.close()  # A single-threaded server must be free for another connection.
-        with closing(
-            HttpClient(timeout_s, self._options.ca_file, self._options.tls_name, self._cookies)
-        ) as slow_client:
-            return self._send_with(slow_client, request, values, MAX_REDIRECTS)
+
+        def attempt(values: PlaceholderValues, login: Login | None) -> Response:
+            self._client.close()  # A single-threaded server must be free for another connection.
+            with closing(HttpClient(timeout_s, self._options.ca_file, self._options.tls_name)) as slow_client:
+                return self._send_as(slow_client, request, MAX_REDIRECTS, values, login)
+
+        return self._with_logins(attempt, request, values)
 
     def relay(self, request: RelayedRequest, patience_s: float) -> Response:
         """Send a request of a scenario. Logins, cookies and redirects are the scenario's business."""
@@ -99,8 +118,17 @@ class HttpSession:
     def open_socket(self) -> socket.socket:
         return self._relay_client.open_socket(self._origin)
 
-    def get_ready_url(self, values: PlaceholderValues) -> Response:
-        return self._client.send("GET", self.ready_url, self._headers({}, values))
+    def get_ready_url(self, *, may_log_in: bool) -> Response:
+        def attempt(values: PlaceholderValues, login: Login | None) -> Response:
+            sent = self._credentials(login)
+            headers = cookie_header(sent.cookies, self.ready_url) | self._headers({}, values)
+            response = self._client.send("GET", self.ready_url, headers)
+            self._share_cookies(sent, parse_cookies(self.ready_url, response.cookies), response.status)
+            return response
+
+        if may_log_in:
+            return self._with_logins(attempt, RequestTemplate("GET", self.ready_url), self._node_values)
+        return attempt(self._node_values, self._login.current())
 
     def close(self) -> None:
         """Close the idle connections. The session stays usable."""
@@ -109,45 +137,83 @@ class HttpSession:
 
     # The login
 
-    def send_with_login(self, request: RequestTemplate, values: PlaceholderValues, timeout_s: float) -> Response:
-        """Like `send_slow`, but if the service demands a login, send the request again with `logged_in_values`.
+    def logged_in_values(self) -> dict[str, object]:
+        """Return the node's values with `{token}`, after a login if there is none. Raises Rejected."""
+        if self._options.login is None:
+            return self._node_values
+        login = self._login.current()
+        if login is None or login.id == self._ended_login_id:
+            login = self._login.replace(login, may_borrow=True)
+        return self._node_values | {"token": login.token}
 
-        After a 401, those have a new token. A 403 does not show that a token has expired, so we keep ours, and the
-        second attempt helps if `values` had none, as in the setup.
+    def _with_logins(
+        self,
+        attempt: Attempt,
+        request: RequestTemplate,
+        values: PlaceholderValues,
+        statuses_meaning_no: Container[int] = (),
+    ) -> Response:
+        """Send a request until the service demands no login, or has rejected a new login of this node.
+
+        If `values` have no token, the first attempt has none either, because a setup may be what creates the account.
         """
-        response = self.send_slow(request, values, timeout_s)
-        if self.should_log_in(response):
-            response = self.send_slow(request, self.logged_in_values(), timeout_s)
+        if self._options.login is None:
+            return attempt(values, None)
+
+        def attempt_with(login: Login) -> Response:
+            return attempt({**values, "token": login.token}, login)
+
+        def is_rejected(response: Response) -> bool:
+            if response.status not in LOGIN_REQUIRED_STATUSES:
+                return False
+            exchange = Exchange(request, values, response, parse_body(response.body), summarize=str)
+            return exchange.demands_login(statuses_meaning_no)
+
+        login = self._login.current()
+        if login is None or "token" not in values:
+            response = attempt(values, login)
+            if not is_rejected(response):
+                return response
+        if login:
+            response = attempt_with(login)
+            if not is_rejected(response):
+                if response.status == HTTPStatus.UNAUTHORIZED:  # A matcher explains it, but it may never end otherwise.
+                    self._ended_login_id = login.id
+                return response
+
+        login = self._login.replace(login, may_borrow=True)
+        response = attempt_with(login)
+        if login.node != self._node and is_rejected(response):
+            response = attempt_with(self._login.replace(login, may_borrow=False))
         return response
 
-    def should_log_in(self, response: Response) -> bool:
-        return response.status in LOGIN_REQUIRED_STATUSES and self._options.login is not None
-
-    def logged_in_values(self) -> dict[str, object]:
-        """Return the node's values with `{token}`, after a login if there is no valid one. Raises Rejected."""
+    def _log_in(self, previous: Login | None) -> Login:
+        """Send the `login` request. Raises Rejected."""
         request = self._options.login
-        if request is None:
-            return self._node_values
-        # Only one thread logs in, and the others wait here. They wait for the service, so it counts as latency.
-        with STOPWATCH:
-            has_lock = self._login_lock.acquire(timeout=self._timeout_s)
-        if not has_lock:
-            raise Rejected("login: no response")
+        assert request is not None, "only a service with that request logs in"
+        sent = self._credentials(previous)
         try:
-            token = self._token  # Read once: another thread clears it when the service rejects it.
-            if token is None:
-                token = self._log_in(request)
-                self._keep_secret(token)
-                self._token = token
+            response, received = self._send_with(self._client, request, self._node_values, sent.cookies, MAX_REDIRECTS)
+            self._mask_in_errors(received)
+            secrets = tokens_in(response) if response.status < HTTPStatus.BAD_REQUEST else []
+            self._keep_secret(secrets)  # Also if nothing is at `extract`, because the error then quotes the log.
+            token = self._token_in(self.secret_exchange("login", request, response))
         except Indeterminate as error:
             raise LoginFailed(error) from error
-        finally:
-            self._login_lock.release()
-        return self._node_values | {"token": token}
 
-    def _log_in(self, request: RequestTemplate) -> str:
-        """Send the `login` request, and return the new token."""
-        exchange = self.secret_exchange("login", request, self.send(request, self._node_values))
+        # If no request has `{token}`, the login only sets a cookie, and its body may be a whole page.
+        if any(match["name"] == "token" for match in placeholders(msgspec.to_builtins(self._options))):
+            secrets.append(token)
+        secrets += [text for cookie in with_cookies(sent.cookies, received) for text in cookie.spellings]
+        self._keep_secret(secrets)
+
+        self._share_cookies(sent, tuple(cookie for cookie in received if cookie.has_expired), response.status)
+        cookies = with_cookies(previous.cookies if previous else (), received)
+        return Login(uuid4().hex, self._node, token, cookies, tuple(secrets))
+
+    def _token_in(self, exchange: Exchange) -> str:
+        """Return the token of a login. Raises Rejected or Indeterminate if the login has failed."""
+        request = exchange.request
         exchange.raise_unless_accepted()
         token = exchange.extracted
         if token is ABSENT:
@@ -157,18 +223,37 @@ class HttpSession:
             raise RequestMismatch(f"{exchange.summary}: the token has control characters")
         return " ".join(as_text(token or "").split())  # The token goes into a header, so it must be one line.
 
+    # Cookies
+
+    def _credentials(self, login: Login | None) -> Credentials:
+        credentials = self._state.read().credentials(login)
+        self._mask_in_errors(credentials.cookies)
+        return credentials
+
+    def _share_cookies(self, sent: Credentials, received: Jar, status: int) -> None:
+        self._mask_in_errors(received)
+        # A node that does not know the session of another one may reset its cookie, which that node still needs.
+        is_unknown_here = status in LOGIN_REQUIRED_STATUSES and sent.login and sent.login.node != self._node
+        if received and not is_unknown_here:
+            self._state.update(lambda state: state.with_response(sent, received))
+
     # Keeping secrets out of errors and logs, which go into the results
 
-    def _keep_secret(self, token: str) -> None:
-        """Have the token and the cookies of a login masked, before any request carries them."""
-        # If no request has `{token}`, the login only sets a cookie, and its body may be a whole page.
-        is_sent = any(match["name"] == "token" for match in placeholders(msgspec.to_builtins(self._options)))
-        tokens = [token] if is_sent else []
-        for secret in (*tokens, *self._cookies.values):
+    def _keep_secret(self, secrets: list[str]) -> None:
+        """Have the secrets of a login masked, before any request carries them."""
+        for secret in secrets:
             if self._tokens.add(secret):
                 NOTICES.report_token(secret)
 
+    def _mask_in_errors(self, cookies: Jar) -> None:
+        for cookie in cookies:
+            for text in cookie.spellings:
+                self._recent_cookies.add(text)
+
     def _mask(self, data: bytes) -> bytes:
+        for login in self._state.read().logins:  # Also those of other nodes, and from before our restart.
+            for secret in login.secrets:
+                self._tokens.add(secret)
         return self._tokens.apply(mask_bytes(data))
 
     def describe(self, response: Response) -> str:
@@ -190,23 +275,35 @@ class HttpSession:
 
     def _quote(self, body: bytes) -> str:
         """Return the start of a body in quotes and without secrets, or "" if it is empty."""
-        text = self._mask(body).decode(errors="replace")
-        for cookie in self._cookies.values:  # The service may have changed them since the login.
-            if len(cookie) >= MIN_SECRET_BYTES:
-                text = text.replace(cookie, "***")
+        text = self._recent_cookies.apply(self._mask(body)).decode(errors="replace")
         return text and repr(text[:MAX_SHOWN_CHARACTERS])
 
     # Building requests
 
-    def _send_with(
-        self, client: HttpClient, request: RequestTemplate, values: PlaceholderValues, max_redirects: int
+    def _send_as(
+        self,
+        client: HttpClient,
+        request: RequestTemplate,
+        max_redirects: int,
+        values: PlaceholderValues,
+        login: Login | None,
     ) -> Response:
+        sent = self._credentials(login)
+        response, received = self._send_with(client, request, values, sent.cookies, max_redirects)
+        self._share_cookies(sent, received, response.status)
+        return response
+
+    def _send_with(
+        self, client: HttpClient, request: RequestTemplate, values: PlaceholderValues, jar: Jar, max_redirects: int
+    ) -> tuple[Response, Jar]:
+        """Send a request and follow its redirects. Return the last response, and the cookies that the nodes set."""
         url = self._origin + request.render_path(values)
         body = request.render_body(values)
         headers = {} if body is None else {"Content-Type": _content_type(body)}
         headers |= self._headers(request.headers, values)
 
-        response = client.send(request.method, url, headers, body)
+        response = client.send(request.method, url, cookie_header(jar, url) | headers, body)
+        received = parse_cookies(url, response.cookies)
         node = self._address.node
         for _ in range(max_redirects):
             if response.status not in REDIRECT_STATUSES or response.location is None:
@@ -214,16 +311,14 @@ class HttpSession:
             target = self._redirects.target_of(url, response.location)
             url, node = target.url, target.node
             if target.node:
-                response = client.send(request.method, target.route, {"Host": target.host} | headers, body)
+                own_headers = {"Host": target.host} | cookie_header(with_cookies(jar, received), url)
+                response = client.send(request.method, target.route, own_headers | headers, body)
+                received += parse_cookies(url, response.cookies)
             else:
                 response = self._send_outside(client.timeout_s, request.method, target.url, headers, body)
         if not response.has_length:
             response = msgspec.structs.replace(response, node=node)
-
-        # Forget only the token that this request used. Another thread may have logged in again meanwhile.
-        if response.status == HTTPStatus.UNAUTHORIZED and values.get("token") == self._token:
-            self._token = None
-        return response
+        return response, received
 
     def _send_outside(
         self, timeout_s: float, method: str, url: str, headers: dict[str, str], body: bytes | None

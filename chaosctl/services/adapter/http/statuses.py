@@ -32,6 +32,9 @@ TRY_AGAIN_STATUSES = REDIRECT_STATUSES | {
 BAD_BODY_STATUSES = (HTTPStatus.BAD_REQUEST, HTTPStatus.UNPROCESSABLE_ENTITY)
 """How services reject a body that has a value of the wrong type."""
 
+LOGIN_REQUIRED_STATUSES = (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN)
+"""How services say that a session has ended. Django REST framework and Spring Security may use 403 for that."""
+
 NO_SUCH_RESOURCE_STATUSES = (HTTPStatus.NOT_FOUND, HTTPStatus.GONE)
 """Nothing is at this path: either the path is wrong, or what it names does not exist."""
 
