@@ -31,6 +31,7 @@ STEPS = (
     "chaosctl.recording.migration.from_format_0:STEP",
     "chaosctl.recording.migration.from_format_1:STEP",
     "chaosctl.recording.migration.from_format_2:STEP",
+    "chaosctl.recording.migration.from_format_3:STEP",
 )
 """The step from each older format to the next one. It is imported only when such results are read."""
 

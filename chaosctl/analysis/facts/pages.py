@@ -1,0 +1,125 @@
+"""Whether a collection from a service may be only its first page, and which items no first page could lack.
+
+A *first page* is what remains if a service sorts its rows, takes a fixed number from one end, and then filters them.
+We know neither the order nor the number, and the filter may leave any length, even none. So the length of a response
+proves nothing, and its end proves nothing either. But a page has no gap in its own order:
+
+    created 1 2 3 4 5 6    returned [1 2 3]      may be a first page
+    created 1 2 3 4 5 6    returned [6 5 4]      may be a first page, with the newest first
+    created 1 2 3 4 5 6    returned [4 1 6]      may be a first page, in an order that we do not know
+    created 1 2 3 4 5 6    returned [1 2 4 5]    has skipped 3
+"""
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from typing import Any, NamedTuple, Self
+
+from chaosctl.node.event import SECOND_PAGE
+from chaosctl.recording.calls import Call
+from chaosctl.recording.events import node_events
+from chaosctl.recording.recording import Recording
+from chaosctl.support.units import END_OF_TIME
+
+
+def may_have_unread_pages(recording: Recording) -> bool:
+    """Return whether clients may have seen only the first page of a collection.
+
+    A wrong `next` finds nothing, just as the right one does on the last page. So only a second page proves it.
+    """
+    if recording.info.subject_kind != "service":
+        return False
+    paging = recording.info.service.paging
+    if paging == "next":
+        return not node_events(recording, SECOND_PAGE)
+    return paging == "undeclared"
+
+
+class Span(NamedTuple):
+    """The bounds of an item's place in an order. Items whose spans overlap may come either way round."""
+
+    low: Any
+    high: Any
+
+    @classmethod
+    def of_first_effect(cls, attempts: Sequence[Call]) -> Self:
+        """Return the rows of the history between which a write has first taken effect."""
+        return cls(attempts[0].invoked.index, min(map(_last_chance, attempts)))
+
+    @classmethod
+    def of_last_effect(cls, attempts: Sequence[Call]) -> Self:
+        """Return the rows of the history between which a write, or a repeat of it, has last taken effect."""
+        possible = [call for call in attempts if call.outcome != "fail"]
+        return cls(attempts[0].invoked.index, max(map(_last_chance, possible), default=END_OF_TIME))
+
+
+class Item(NamedTuple):
+    """A record or an element, with all that we know of by which a service could sort it."""
+
+    created: Span
+    written: Span
+    """When it got its present value."""
+    value: object
+    id: object
+    """None if no client has learned it. The ID of an element is its value."""
+
+
+def skipped_items(shown: Sequence[Item], lacking: Iterable[Item]) -> set[Item]:
+    """Return the `lacking` items that cannot be on another page. `shown` is in the order of the response.
+
+    That takes a response in the order of creation. It may be in another order at the same time, as the oldest rows of
+    a table are if each update moves a row to its end. An item must then leave a gap in that order too.
+    """
+    if len(shown) <= 2 or not is_in_order_of_creation(shown):  # Two items fit every order, one way round.
+        return set()
+    skipped = set(lacking)
+    for place_of in _orders_of([*shown, *skipped]):
+        places = [place for item in shown if (place := place_of(item))]
+        if places and _is_sorted(places):
+            start = min(place.high for place in places)
+            end = max(place.low for place in places)
+            skipped = {item for item in skipped if _is_between(place_of(item), start, end)}
+    return skipped
+
+
+def is_in_order_of_creation(shown: Sequence[Item]) -> bool:
+    """Return whether the oldest or the newest item comes first, and so on, as far as the history tells."""
+    return not shown or _is_sorted([item.created for item in shown])
+
+
+def _orders_of(items: Sequence[Item]) -> Iterator[Callable[[Item], Span | None]]:
+    """Yield each order that we know, as a function that returns the place of an item, or None if that is unknown."""
+    yield lambda item: item.created
+    yield lambda item: item.written
+    yield lambda item: _place_as_text(item.value)
+    yield lambda item: _place_as_text(item.id)
+    if all(isinstance(item.value, int) for item in items):
+        yield lambda item: Span(item.value, item.value)
+    if all(isinstance(item.id, int | None) for item in items):
+        yield lambda item: None if item.id is None else Span(item.id, item.id)
+
+
+def _place_as_text(key: object) -> Span | None:
+    """Return the place of a key in a store that sorts texts, where "10" comes before "2"."""
+    return None if key is None else Span(str(key), str(key))
+
+
+def _is_sorted(places: Sequence[Span]) -> bool:
+    return _is_ascending(places) or _is_ascending(places[::-1])
+
+
+def _is_ascending(places: Sequence[Span]) -> bool:
+    """Return whether no item comes after one that it certainly precedes."""
+    reached = places[0].low
+    for place in places:
+        if place.high < reached:
+            return False
+        reached = max(reached, place.low)
+    return True
+
+
+def _is_between(place: Span | None, start: Any, end: Any) -> bool:
+    return place is not None and start < place.low and place.high < end
+
+
+def _last_chance(write: Call) -> int:
+    """Return the row by which a write has taken effect. Without an acknowledgement, there is none."""
+    return write.last.index if write.outcome == "ok" else END_OF_TIME

@@ -1,0 +1,18 @@
+"""What the operations of a service declare about the pages of its collection."""
+
+from collections.abc import Mapping
+
+from chaosctl.recording.recording import Paging
+from chaosctl.services.experiment.model import OperationTable
+from chaosctl.services.experiment.records import RECORDS
+
+PAGED_OPERATIONS = {RECORDS: "list", "g-set": "read"}
+"""By workload: the operation whose response may have pages."""
+
+
+def declared_paging(workload: str, operations: Mapping[str, OperationTable]) -> Paging:
+    """Return "none" also without such a request, as for a server whose driver reads the whole collection."""
+    request = operations.get(PAGED_OPERATIONS.get(workload, ""))
+    if request is None or request.next is False:
+        return "none"
+    return "next" if request.next else "undeclared"
