@@ -28,6 +28,7 @@ from http.client import HTTP_PORT, HTTPS_PORT
 from urllib.parse import unquote_to_bytes, urlsplit
 
 from chaosctl.services.adapter.http.messages import Response, ResponseReader, encode_request
+from chaosctl.services.adapter.http.moves import ConnectionBroke
 from chaosctl.services.adapter.in_flight import IN_FLIGHT, SentRequest
 from chaosctl.services.adapter.stopwatch import STOPWATCH
 from chaosctl.services.servers.system import Indeterminate, NoConnection, Rejected
@@ -73,7 +74,9 @@ class HttpClient:
             with STOPWATCH:
                 response = self._round_trip(origin, connection, method, request)
         except TRANSPORT_ERRORS as error:
-            raise Indeterminate(f"{method} {url}: {error}") from error
+            has_broken = not (connection.has_response_begun or isinstance(error, TimeoutError))
+            error_class = ConnectionBroke if has_broken else Indeterminate
+            raise error_class(f"{method} {url}: {error}") from error
         finally:
             self._release(origin, connection)
         return response
@@ -185,6 +188,8 @@ class _Connection:
     def __init__(self, sock: socket.socket, timeout_s: float) -> None:
         self.is_reusable = False
         """Whether it has carried a whole response, after which the server accepts another request."""
+        self.has_response_begun = False
+        """Whether any byte has come since the last request."""
         self.socket = sock
         self._timeout_s = timeout_s
         self._poll = select.poll()
@@ -194,6 +199,7 @@ class _Connection:
     def send(self, request: bytes) -> None:
         """Send a request. Raises OSError."""
         self.is_reusable = False
+        self.has_response_begun = False
         try:
             self.socket.sendall(request)
         except BlockingIOError as error:
@@ -211,7 +217,9 @@ class _Connection:
             while reader.response is None:
                 if time.monotonic() > deadline:
                     raise TimeoutError("timed out")
-                reader.feed(self.socket.recv(MAX_READ_BYTES))
+                data = self.socket.recv(MAX_READ_BYTES)
+                self.has_response_begun |= bool(data)
+                reader.feed(data)
         except BlockingIOError as error:
             raise TimeoutError("timed out") from error
         finally:
