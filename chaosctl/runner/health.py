@@ -201,7 +201,12 @@ class Health:
         error = outcome.error_description
         is_required = self.must_serve(route) and not self._could_be_healthy(self.routes[route], outcome)
         symptom: OutageSymptom = "refuses" if outcome.refused else "fails"
-        return UnavailableOperation(route.node, route.kind, error, outcome.final, is_required, symptom)
+        name = self.name_of(route, outcome.f)
+        return UnavailableOperation(route.node, name, error, outcome.final, is_required, symptom)
+
+    def name_of(self, route: Route, f: str) -> str:
+        """Return what to call an operation on a route. A list shares the route of reads, but is still called a list."""
+        return f if route.kind in self._workload.operations else route.kind
 
     def _successes_of(self, route: Route) -> Successes:
         if self._serving == MustServe.AS_BEFORE:
