@@ -9,6 +9,7 @@ and then closed. With `System.shares_client`, all calls use one client, which la
     the method raises         which means
     Rejected                   the operation certainly failed
     a programming error       the user's file is wrong, so the run ends without a verdict
+    TooLarge                  a response exceeds a limit of ours, so the run ends as unknown (limits.py)
     any other exception       the operation is indeterminate: it may have happened
 """
 
@@ -27,6 +28,8 @@ from chaosctl.experiment.placeholders import PlaceholderValues, as_literal
 from chaosctl.node.messages import ErrorCode
 from chaosctl.services.adapter.commands import fill_command, node_values
 from chaosctl.services.adapter.guard import Boundary
+from chaosctl.services.adapter.limits import TooLarge, require_short_id, with_short_values
+from chaosctl.services.adapter.notices import NOTICES
 from chaosctl.services.adapter.padding import with_padded_values, without_padding
 from chaosctl.services.containers.container import AttachedContainer
 from chaosctl.services.process.programs import find_program
@@ -121,6 +124,8 @@ class Instructions(msgspec.Struct):
     has_clock_fault: bool = False
     value_size: int = 0
     """The bytes to which padding.py fills up each value, or 0."""
+    is_scripted: bool = False
+    """Whether the file lists the operations. They are few, and may write long values, so those are recorded whole."""
 
     def fill(self, words: list[str], more_values: PlaceholderValues) -> list[str]:
         """Fill in a command's placeholders with this node's values and `more_values`. Secrets remain as `${NAME}`."""
@@ -173,6 +178,7 @@ class SystemDriver:
         self._lock = threading.Lock()
         self._abort = abort
         self._value_size = instructions.value_size
+        self._is_scripted = instructions.is_scripted
         self.container = AttachedContainer(node.container, node.listening, abort) if node.container else None
         is_from_user = isinstance(instructions.recipe, ServerRecipe) and is_user_file(instructions.recipe.kind)
         self._user_file = inspect.getfile(system_class) if is_from_user else None
@@ -232,6 +238,16 @@ class SystemDriver:
 
     def perform(self, operation: dict[str, Any]) -> Any:
         """Call the method for a client's operation, and return its value. Raises Rejected or Indeterminate."""
+        field = self.system.value_field(operation["type"])
+        with _reporting_limits(f"response to `{operation['type']}`"):
+            result = self._perform_with_padding(operation)
+            if field == "id":
+                require_short_id(result)
+        if field in ("value", "values") and not self._is_scripted:
+            return with_short_values(result)
+        return result
+
+    def _perform_with_padding(self, operation: dict[str, Any]) -> Any:
         if not self._value_size:
             return self._perform_as_given(operation)
         answer = self._perform_as_given(with_padded_values(operation, self._value_size))
@@ -240,7 +256,7 @@ class SystemDriver:
     def _perform_as_given(self, operation: dict[str, Any]) -> Any:
         method, arguments = self.system.method_for(operation)
         try:
-            answer = self._call_with_client(self._idle_clients, method, *arguments)
+            answer = self._call(self._idle_clients, method, *arguments)
         except Rejected as refused:
             # A refusal without an error code counts as an outage. For these operations the user may have meant a
             # healthy "no", as for a lock that is held. We cannot know, so we only add advice.
@@ -296,6 +312,11 @@ class SystemDriver:
     # Clients
 
     def _call_with_client(self, idle_clients: list[Client], method: Method, *arguments: object) -> Any:
+        """Make one of the adapter's own calls."""
+        with _reporting_limits("response"):
+            return self._call(idle_clients, method, *arguments)
+
+    def _call(self, idle_clients: list[Client], method: Method, *arguments: object) -> Any:
         """Call a method with the shared client, or else with one that it has to itself."""
         lease = nullcontext(self._connect_once()) if self.system.shares_client else self._borrow(idle_clients)
         with lease as client, self._classifying_errors(method):
@@ -359,6 +380,8 @@ class SystemDriver:
         """
         try:
             yield
+        except TooLarge:
+            raise
         except (Rejected, Indeterminate) as error:
             is_starting = method in (self.system.setup, self.system.is_ready)
             if always_abort or (is_starting and isinstance(error, WrongProtocol)):
@@ -390,6 +413,17 @@ class SystemDriver:
             return text
         name = getattr(method, "__name__", "it")
         return f"{_location(error, method, self._user_file)}: {name} raised {text}"
+
+
+@contextmanager
+def _reporting_limits(response: str) -> Iterator[None]:
+    """Have the runner end the run if a response exceeds a limit, before it learns that the call is indeterminate."""
+    try:
+        yield
+    except TooLarge as error:
+        why = f"A {response} has {error.excess}"
+        NOTICES.report_limit(why, error.advice)
+        raise Indeterminate(why) from error
 
 
 def _location(error: Exception, method: Method, file: str) -> str:

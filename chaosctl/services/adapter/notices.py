@@ -6,13 +6,15 @@ from chaosctl.services.adapter.guard import GuardNotice
 
 
 class _Notices:
-    """The adapter sets both functions before it starts its node. Each returns when the runner is sure to get it."""
+    """The adapter sets these functions before it starts its node. Each returns when the runner is sure to get it."""
 
     def __init__(self) -> None:
         self.report_connection: Callable[[GuardNotice, str], None] = lambda _notice, _address: None
         """Takes what a request has to do with an address outside the experiment, and that address."""
         self.report_token: Callable[[str], None] = lambda _token: None
         """Takes a secret that a login has returned, so that the runner masks it in the logs of all nodes."""
+        self.report_limit: Callable[[str, str], None] = lambda _why, _advice: None
+        """Takes which limit of chaosctl a response has exceeded, and what to do about it. The run then ends."""
 
 
 NOTICES = _Notices()

@@ -1,7 +1,8 @@
 """Encodes HTTP/1.1 requests and decodes responses (RFC 9112), without I/O. httptools does the parsing.
 
 `client.py` sends the bytes of `encode_request`, and feeds what comes back to a `ResponseReader`. A response
-that is malformed, cut short or too large raises ValueError, so that it never counts as the service's answer.
+that is malformed or cut short raises ValueError, and one that is too large raises TooLarge, so that neither counts as
+the service's answer.
 """
 
 import gzip
@@ -17,6 +18,7 @@ import httptools
 import msgspec
 
 from chaosctl.services.adapter.http.statuses import CANCELLED
+from chaosctl.services.adapter.limits import TooLarge
 from chaosctl.services.servers.system import WrongProtocol
 
 MAX_RESPONSE_BYTES = 16 * 1024 * 1024
@@ -146,7 +148,7 @@ class ResponseReader:
     def feed(self, data: bytes) -> None:
         """Take the next bytes, or b"" at the end of the stream.
 
-        Raises ValueError if the response is malformed, incomplete or too large, and WrongProtocol if it is HTTP/2.
+        Raises ValueError if the response is malformed or incomplete, TooLarge, and WrongProtocol if it is HTTP/2.
         """
         if not data:
             self._end_of_stream()
@@ -162,6 +164,8 @@ class ResponseReader:
             self._parse(data)
         except (httptools.HttpParserError, httptools.HttpParserUpgrade) as error:
             self.keeps_alive = False
+            if isinstance(error.__context__, TooLarge):  # The parser wraps the errors of its callbacks.
+                raise error.__context__ from None
             # If the response is complete already, only the bytes after it are wrong, such as a body after status 204.
             # The response then counts, but the connection is not used again.
             if self.response is None:
@@ -285,7 +289,7 @@ def _normalize_head(head: bytes) -> bytes:
 
 
 def _decompress(body: bytes, encoding: str) -> bytes:
-    """Return a body without its Content-Encoding. Raises ValueError."""
+    """Return a body without its Content-Encoding. Raises ValueError or TooLarge."""
     if body and encoding in UNSUPPORTED_ENCODINGS:
         raise ValueError(f"cannot decompress {encoding}; remove it from the header Accept-Encoding")
     if not body or encoding not in ZLIB_ENCODINGS:
@@ -317,4 +321,4 @@ def _read_zlib(body: bytes, max_bytes: int) -> bytes:
 
 def _check_size(size: int) -> None:
     if size > MAX_RESPONSE_BYTES:
-        raise ValueError(f"the response has more than {MAX_RESPONSE_BYTES} bytes")
+        raise TooLarge(f"more than {MAX_RESPONSE_BYTES >> 20} MiB", "Use a smaller response, or pages with `next`.")

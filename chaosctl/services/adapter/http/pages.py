@@ -10,6 +10,7 @@ Only the path and the query of a URL count. So we ask the same node for each pag
 """
 
 import re
+import time
 from collections.abc import Callable, Iterator
 from urllib.parse import quote, unquote, urljoin, urlsplit
 
@@ -20,11 +21,18 @@ from chaosctl.services.adapter.http.exchange import Exchange, RequestMismatch
 from chaosctl.services.adapter.http.json_paths import ABSENT, header_named_by, is_id, verbatim_at
 from chaosctl.services.adapter.http.options import RequestTemplate
 from chaosctl.services.adapter.http.preflight import Expectation
+from chaosctl.services.adapter.limits import TooLarge
 
 MAX_PAGES = 10_000
 
 MAX_EMPTY_PAGES = 100
 """How many pages in a row may be empty. Some stores filter after they have cut a page, so one does not end the list."""
+
+MAX_LIST_CHARS = 16 * 1024 * 1024
+"""Bounds the values and the paths of all pages together, which stay in memory until the list ends."""
+
+MAX_LIST_S = 30.0
+"""The client of a list waits this long beyond its timeout. If every page comes in time, that must not be an outage."""
 
 END_MARKS = (ABSENT, None, False, "")
 """What the last page has at `next`. Python counts the cursor 0 as False, and no second page begins there either."""
@@ -64,10 +72,12 @@ def _check_pages(expected: Expectation, values: list[object], exchanges: list[Ex
 
 
 def _pages_of(first: RequestTemplate, fetch: FetchPage) -> Iterator[tuple[Exchange, list[object]]]:
-    """Yield each page with its values. Raises RequestMismatch if the list does not end."""
+    """Yield each page with its values. Raises RequestMismatch if the list runs in a circle, and TooLarge."""
     request = first
     requested_paths = set()
     empty_count = 0
+    char_count = 0
+    start_s = time.monotonic()
     while True:
         exchange, values = fetch(request)
         yield exchange, values
@@ -79,9 +89,21 @@ def _pages_of(first: RequestTemplate, fetch: FetchPage) -> Iterator[tuple[Exchan
         if next_path in requested_paths:
             raise RequestMismatch(f"{exchange.summary} leads to an earlier page. Correct `next` or `next_parameter`")
         empty_count = 0 if values else empty_count + 1
-        if empty_count > MAX_EMPTY_PAGES or len(requested_paths) >= MAX_PAGES:
-            raise RequestMismatch(f"{exchange.summary}: the list does not end after {len(requested_paths):,} pages")
+        char_count += len(next_path) + len(str(values))
+        _check_limits(len(requested_paths), empty_count, char_count, time.monotonic() - start_s)
         request = msgspec.structs.replace(first, path=as_literal(next_path))
+
+
+def _check_limits(page_count: int, empty_count: int, char_count: int, elapsed_s: float) -> None:
+    """Raise TooLarge unless a list may go on to another page."""
+    if empty_count > MAX_EMPTY_PAGES:
+        raise TooLarge(f"more than {MAX_EMPTY_PAGES} empty pages in a row", "Check that the last page lacks `next`.")
+    if page_count >= MAX_PAGES:
+        raise TooLarge(f"more than {MAX_PAGES:,} pages", "Use larger pages, and check that the last one lacks `next`.")
+    if char_count > MAX_LIST_CHARS:
+        raise TooLarge(f"more than {MAX_LIST_CHARS >> 20} MiB of values on its pages", "Start with less data.")
+    if elapsed_s > MAX_LIST_S:
+        raise TooLarge(f"pages for more than {MAX_LIST_S:g} s", "Use larger pages, or start with less data.")
 
 
 def _path_after(path: str, exchange: Exchange) -> str | None:
