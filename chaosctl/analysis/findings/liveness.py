@@ -122,9 +122,15 @@ def decide_overdue(result: CheckResult, recording: Recording) -> CheckResult:
             return replace(as_suspected(result, reason), more_time_s=more_time_s)
 
         undisturbed_ns = elapsed_ns - _lost_to_machine_ns(recording, limit, checked_at_ns)
-        if not limit.is_used_up_by(undisturbed_ns):
+        if not (finding.despite_delays or limit.is_used_up_by(undisturbed_ns)):
             return suspected_on_busy_machine(result, recording)
     return result
+
+
+def despite_delays(result: CheckResult) -> CheckResult:
+    """Return an overdue result for which `decide_overdue` accepts no busy machine as an excuse."""
+    assert result.overdue, "only an overdue result has an excuse"
+    return replace(result, overdue=replace(result.overdue, despite_delays=True))
 
 
 def why_no_spare_capacity(recording: Recording, time_ns: int) -> CoverageGap | None:

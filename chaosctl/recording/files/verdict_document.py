@@ -299,6 +299,8 @@ class Overdue(msgspec.Struct, frozen=True):
     """How long it may take; None for the system's recovery time."""
     until_ns: int | None = None
     """When it was last seen missing; None for the end of the grace period."""
+    despite_delays: bool = False
+    """Whether it is known that no delay by the machine can explain it."""
 
 
 class CheckResult(msgspec.Struct, frozen=True):

@@ -26,6 +26,7 @@ from typing import NamedTuple
 import trio
 
 from chaosctl.node.messages import RUNNER
+from chaosctl.support.cpu_times import CpuTime, cpu_times
 from chaosctl.support.machine import core_count
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
 
@@ -53,24 +54,12 @@ SATURATION_WINDOWS = 8
 MIN_STARVED_SHARE = 0.25
 """A busy thread that waits for less than this share of the time is slow by itself, and not for lack of a CPU."""
 
-MAX_WATCHED_THREADS = 4
-"""How many threads of each process we sample. Reading the counters of hundreds would itself delay the run."""
-
-MAX_SCHEDSTAT_BYTES = 128
-
 
 class CpuStall(NamedTuple):
     """A time in which a process could run but had no CPU."""
 
     start_ns: int
     length_ns: int
-
-
-class CpuTime(NamedTuple):
-    """How long a thread has run, and how long it has waited for a CPU, in real time."""
-
-    ran_ns: int
-    waited_ns: int
 
 
 class Saturation(NamedTuple):
@@ -292,17 +281,3 @@ def idle_ns_by_core() -> dict[str, int]:
                     _user, _nice, _system, idle, iowait, *_ = ticks.split()
                     idle_ns[name] = (int(idle) + int(iowait)) * tick_ns
     return idle_ns
-
-
-def cpu_times(pid: int) -> dict[str, CpuTime]:
-    """Return the times of each thread of a process since it started, by the thread's ID."""
-    threads_folder = f"/proc/{pid}/task"
-    times = {}
-    try:
-        for thread in os.listdir(threads_folder)[:MAX_WATCHED_THREADS]:
-            with open(f"{threads_folder}/{thread}/schedstat", "rb", buffering=0) as file:
-                ran_ns, waited_ns, _turns = file.read(MAX_SCHEDSTAT_BYTES).split()
-            times[thread] = CpuTime(int(ran_ns), int(waited_ns))
-    except (OSError, ValueError):
-        pass  # The process has exited, or this kernel has no `schedstat`.
-    return times

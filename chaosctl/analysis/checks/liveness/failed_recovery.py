@@ -12,7 +12,10 @@ through n1 still time out then:
     no sign that a healthy system serves writes     unknown
     no write ever got an answer                     unknown, and marked as a possible bug
     few attempts on a network that loses messages   unknown, and marked as a possible bug
+    a busy machine held up a service                unknown, and marked as a possible bug
     none of these                                   overdue: it fails if the system had enough time to recover
+
+A service that keeps exiting, or promptly responds with errors, is *broken*, which no delay can explain.
 """
 
 from statistics import median
@@ -32,8 +35,9 @@ from chaosctl.analysis.findings.advice import (
     short_timeouts_gap,
     timeout_advice,
 )
-from chaosctl.analysis.findings.liveness import as_suspected, why_no_spare_capacity
+from chaosctl.analysis.findings.liveness import as_suspected, despite_delays, why_no_spare_capacity
 from chaosctl.analysis.findings.result import Advice, CheckResult, overdue, untested
+from chaosctl.analysis.findings.slow_recovery import answers_with_errors, delay_by_machine, suspected_for_delay
 from chaosctl.recording.calls import calls_named, calls_of
 from chaosctl.recording.event_types.runner import NotRecovered, ProgramsRestarted, UnavailableOperation
 from chaosctl.recording.events import events_of
@@ -67,12 +71,10 @@ def find_outage(recording: Recording) -> CheckResult | None:
         if each.node  # An election that has not settled is listed too, but without a node.
     ]
 
-    advice = (
-        _capacity_advice(recording, outage)
-        or _damage_advice(recording, outage)
-        or _tight_timeout_advice(recording)
-        or _overload_advice(recording)
-    )
+    is_broken = recording.info.subject_kind == "service" and _is_broken(recording, outage)
+    advice = _capacity_advice(recording, outage) or _damage_advice(recording, outage)
+    if not is_broken:
+        advice = advice or _tight_timeout_advice(recording) or _overload_advice(recording)
     restart = _effect_of_restart(recording, outage)
     undecided = untested(why, *evidence).with_detail(restart)
     if advice:
@@ -84,11 +86,8 @@ def find_outage(recording: Recording) -> CheckResult | None:
     may_need_longer = recording.info.subject_kind != "pattern" or outage.timeout_ns < recovery_ns
     if not worst.is_required:
         return undecided.with_advice(longer_recovery_advice(outage.timeout_ns)) if may_need_longer else undecided
-    if _always_timed_out(recording, worst):
-        return _suspected_for_timeouts(undecided, recording)
-    if _may_have_lost_each_attempt(recording, outage, worst):
-        reason = "The network may have dropped every attempt."
-        return as_suspected(undecided, reason, longer_recovery_advice(outage.timeout_ns))
+    if not is_broken and (suspected := _suspected_for_silence(undecided, recording, outage, worst)):
+        return suspected
 
     finding = overdue(
         why,
@@ -100,13 +99,41 @@ def find_outage(recording: Recording) -> CheckResult | None:
         # `recovery_timeout` is generous, so half of it is enough, even if a busy machine took the rest.
         needs_ns=outage.timeout_ns // 2,
     ).with_detail(restart)
+    if is_broken:
+        finding = despite_delays(finding)
     # A slow recovery shows as errors or silence ("fails"), or as an election that goes on ("unsettled"). A node that
     # keeps refusing or exiting gets no advice to wait.
     may_recover = may_need_longer and worst.symptom in ("fails", "unsettled")
     return finding.with_advice(longer_recovery_advice(outage.timeout_ns).text) if may_recover else finding
 
 
+def _is_broken(recording: Recording, outage: NotRecovered) -> bool:
+    """Return whether a node that must serve keeps exiting, rejects everything, or promptly responds with errors."""
+    required = [operation for operation in outage.unserved if operation.is_required]
+    if any(operation.symptom in ("exits", "refuses") for operation in required):
+        return True
+    nodes = {operation.node for operation in required if operation.symptom == "fails"}
+    if not nodes <= set(recording.info.nodes):  # An application fails as a whole.
+        nodes = set(recording.info.nodes)
+    return answers_with_errors(recording, nodes, (outage.since_ns, outage.until_ns))
+
+
 # Signs that even a healthy system could not have served the clients.
+
+
+def _suspected_for_silence(
+    result: CheckResult, recording: Recording, outage: NotRecovered, worst: UnavailableOperation
+) -> CheckResult | None:
+    """Return the result as suspected if timeouts, the network or the machine can explain the missing responses."""
+    if _always_timed_out(recording, worst):
+        return _suspected_for_timeouts(result, recording)
+    if _may_have_lost_each_attempt(recording, outage, worst):
+        reason = "The network may have dropped every attempt."
+        return as_suspected(result, reason, longer_recovery_advice(outage.timeout_ns))
+    if recording.info.subject_kind != "service":
+        return None
+    delay = delay_by_machine(recording, (outage.since_ns, outage.until_ns))
+    return suspected_for_delay(result, delay) if delay else None
 
 
 def _suspected_for_timeouts(result: CheckResult, recording: Recording) -> CheckResult:

@@ -53,7 +53,7 @@ def test_an_exit_fails_unless_a_fault_caused_it_or_the_file_allows_it(events, ma
 )
 def test_a_recovery_that_a_busy_machine_slows_down_is_no_hang(last_write_ms, has_timed_out, is_busy, verdict):
     events = (
-        "@200 !n2 started incarnation=1; "
+        "@200 !n2 started incarnation=1; !n2 waited_for_cpu length_ns=1 waited_ns=0; "
         f'@{last_write_ms} !n2 file_step_seen step=["write","wal","","recovery."] count=1024; '
         f"{RESTART_FAILED} has_timed_out={has_timed_out}"
     )
