@@ -6,6 +6,7 @@ through n1 still time out then:
 
     the rest of the run shows                       result
     the system still had too much work              unknown: lower the load
+    each failure is a 429, as from a quota          unknown: raise the rate limit
     a file is damaged, and "no-failover" promised   unknown
     answers usually took over half the timeout      unknown: raise the timeout
     many requests timed out before any fault        unknown: lower the rate
@@ -72,7 +73,7 @@ def find_outage(recording: Recording) -> CheckResult | None:
     ]
 
     is_broken = recording.info.subject_kind == "service" and _is_broken(recording, outage)
-    advice = _capacity_advice(recording, outage) or _damage_advice(recording, outage)
+    advice = _rate_limit_advice(outage) or _capacity_advice(recording, outage) or _damage_advice(recording, outage)
     if not is_broken:
         advice = advice or _tight_timeout_advice(recording) or _overload_advice(recording)
     restart = _effect_of_restart(recording, outage)
@@ -145,6 +146,12 @@ def _suspected_for_timeouts(result: CheckResult, recording: Recording) -> CheckR
 def _capacity_advice(recording: Recording, outage: NotRecovered) -> Advice | None:
     overload = why_no_spare_capacity(recording, outage.until_ns)
     return Advice(overload.text, overload.settings) if overload else None
+
+
+def _rate_limit_advice(outage: NotRecovered) -> str | None:
+    if all(operation.is_rate_limited for operation in outage.unserved):
+        return "Status 429 may be a rate limit. Raise that limit for the test, or `recovery_timeout` above its window."
+    return None
 
 
 def _damage_advice(recording: Recording, outage: NotRecovered) -> str | None:
