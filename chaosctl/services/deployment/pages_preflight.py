@@ -20,7 +20,7 @@ WaitFor = Callable[[Invocation, Callable[[Any], bool]], Awaitable[bool]]
 
 
 async def try_pages(writes: Iterator[Invocation], listing: Invocation, send: Send, wait_for: WaitFor) -> None:
-    """Fill more than a page. With a wrong `next`, all later pages would seem to be lost."""
+    """Try to fill more than a page, so that a wrong `next` stops the run now, and a right one is proven."""
     stored = []
     for write in islice(writes, PAGED_COUNT):
         row = await send(replace(write, node=listing.node))

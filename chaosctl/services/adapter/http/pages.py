@@ -7,6 +7,9 @@ The request says in `next` where a page names the one after it:
     next = "cursor", next_parameter = "after"         {"cursor": "x7"}, which leads to /notes?after=x7
 
 Only the path and the query of a URL count. So we ask the same node for each page, wherever its links lead.
+
+A wrong `next` finds nothing, and so makes the first page look like the last. The checks therefore trust `next` only
+once we have told the runner of a second page. `_path_after` is the only function that knows how pages are linked.
 """
 
 import re
@@ -22,6 +25,7 @@ from chaosctl.services.adapter.http.json_paths import ABSENT, header_named_by, i
 from chaosctl.services.adapter.http.options import RequestTemplate
 from chaosctl.services.adapter.http.preflight import Expectation
 from chaosctl.services.adapter.limits import TooLarge
+from chaosctl.services.adapter.notices import NOTICES
 
 MAX_PAGES = 10_000
 
@@ -52,6 +56,8 @@ def values_of_pages(
     first_exchanges: list[Exchange] = []  # Two show whether there were pages.
     earlier: set[str] = set()
     for exchange, values in _pages_of(first, fetch):
+        if first_exchanges and values:  # An empty page proves nothing, because a wrong cursor may lead to one too.
+            NOTICES.report_second_page()
         first_exchanges = [*first_exchanges, exchange][:2]
         all_values += [value for value in values if repr(value) not in earlier]
         if is_set:  # It is read under load, where an add may push an element onto the next page.
@@ -68,7 +74,8 @@ def _check_pages(expected: Expectation, values: list[object], exchanges: list[Ex
         expected.check(values, first)
     if expected.has_pages and not others and (lacking := [each for each in expected.written if each not in values]):
         why = f"{first.summary} lacks {len(lacking)} of {len(expected.written)} written values."
-        raise RequestMismatch(why, hint=f' It names no further page at "{first.request.next}". Correct `next`.')
+        advice = "Correct `next`, or set `next = false` if there are no pages."
+        raise RequestMismatch(why, hint=f' It names no further page at "{first.request.next}". {advice}')
 
 
 def _pages_of(first: RequestTemplate, fetch: FetchPage) -> Iterator[tuple[Exchange, list[object]]]:

@@ -7,6 +7,7 @@ from uuid import UUID
 import pytest
 
 from chaosctl.node.messages import ErrorCode
+from chaosctl.services.adapter.notices import NOTICES
 from chaosctl.services.deployment.proofs import Proofs
 from tests.services.adapter.http.fake_http import Handler, outcome_of, reply_of, serve
 
@@ -122,6 +123,17 @@ def test_the_next_page_comes_from_the_same_node(paged, keys, pointer, headers, s
     last_page = {"items": [2, 3]}, {"Link": "</1>; rel=prev"}
     paged.pages = {"/notes?size=2": ({"items": [1, 2], "next": pointer}, headers), second_path: last_page}.get
     assert reply_of(driver_of(paged, listing=keys), LIST)["values"] == [1, 2, 2, 3]
+
+
+@pytest.mark.parametrize(
+    ("path", "second_page", "is_proven"), [("next", [2], True), ("next", [], False), ("links.next", [2], False)]
+)
+def test_only_a_second_page_with_items_proves_next(paged, monkeypatch, path, second_page, is_proven):
+    reports = []
+    monkeypatch.setattr(NOTICES, "report_second_page", lambda: reports.append(True))
+    paged.pages = lambda target: ({"items": second_page} if target == "/2" else {"items": [1], "next": "/2"}, {})
+    reply_of(driver_of(paged, listing={"next": path}), LIST)
+    assert bool(reports) == is_proven
 
 
 @pytest.mark.parametrize("start", ["http://", "//", "x:@"])
