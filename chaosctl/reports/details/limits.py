@@ -23,6 +23,7 @@ from chaosctl.analysis.facts.drains import drains_of, refused_connection_count
 from chaosctl.analysis.facts.effects import final_reading
 from chaosctl.analysis.facts.leadership import successor_terms
 from chaosctl.analysis.facts.phases import FaultPeriod, Phases
+from chaosctl.analysis.facts.reused_ids import unjudged_records
 from chaosctl.analysis.facts.trials import has_ended_trial
 from chaosctl.analysis.findings.advice import error_text
 from chaosctl.analysis.metrics.vulnerable_step import CAUGHT_NONE, missed_step
@@ -186,6 +187,8 @@ def _untested_data(recording: Recording) -> Iterator[str]:
     """Yield the damage that no check has looked for, and the operations that the program lacks."""
     if recording.complete and (why := skipped_checks(recording).get(DURABILITY)):
         yield f"durability: {as_clause(why[0].lower() + why[1:])}"
+    if unjudged := unjudged_records(recording):
+        yield f"{count_text(len(unjudged), 'record')}: an update may have reached the next record with its ID"
     has_unchecked_requests = events_of(recording, ScenarioLearned) or final_reading(recording) is None
     if recording.info.data_type == "application" and has_unchecked_requests and not has_ended_trial(recording):
         yield "lost or duplicate work: `chaosctl explore` looks for it"

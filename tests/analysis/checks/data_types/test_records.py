@@ -7,6 +7,7 @@ import pytest
 
 from chaosctl.analysis.metrics.consistency import checked_reads, lost_writes
 from chaosctl.analysis.verdict.accepted_losses import apply_accepted_losses
+from chaosctl.reports.details.limits import untested
 from tests.analysis.checks.record_histories import records_run
 
 REFUSES_DELETED = {"update_refuses_deleted": True}
@@ -127,6 +128,8 @@ def test_a_late_update_is_excused_only_if_its_own_id_may_have_gone_to_another(hi
     run = records_run(f"{REUSE}; {history}", options=REFUSES_DELETED)
     assert run.check("no-resurrection").result == verdict
     assert run.check("unique-ids").counts.get("unjudged_records", 0) == unjudged_count
+    counted = [int(note.split()[0]) for note in untested(run.recording()) if note[0].isdigit()]
+    assert sum(counted) == unjudged_count
 
 
 @pytest.mark.parametrize(
