@@ -9,9 +9,12 @@ never deleted either, because a delete would destroy the evidence that their wri
 
 A delete takes a random key from the stock. So some keys are old, and have reached every replica and every disk before
 the fault in which they are deleted.
+
+Over HTTP, a delete that finds nothing proves no loss, because a proxy may have repeated it. So there a fault takes all
+keys out of stock, and each returns when a read finds it.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from random import Random
 
 from chaosctl.recording.records import NOT_SENT
@@ -51,6 +54,8 @@ class Deletions:
         self._all: set[int] = set()
         self._being_written: set[int] = set()
         self._stock: list[int] = []
+        self._unconfirmed: set[int] = set()  # Out of stock until a read finds them.
+        self._due_reads: list[int] = []
         self._being_deleted: set[int] = set()
         self._deleted: list[int] = []  # In the order in which their deletes ended, whatever the outcome.
         self._read_back_count = 0
@@ -114,6 +119,21 @@ class Deletions:
         """Note that a fault has begun or ended."""
         self._counts_at_changes.append(len(self._deleted))
 
+    def doubt_stock(self) -> None:
+        """Delete none of the keys in stock until a read has found it, because a fault may have lost it."""
+        self._unconfirmed.update(self._stock)
+        self._stock.clear()
+        self._due_reads = sorted(self._unconfirmed)
+
+    def saw_present(self, keys: Iterable[object]) -> None:
+        """Note the keys that a read has found."""
+        if not self._unconfirmed:
+            return
+        for key in keys:
+            if type(key) is int and key in self._unconfirmed:
+                self._unconfirmed.remove(key)
+                self._stock.append(key)
+
     # What clients read, if a read covers only one key.
 
     def key_for_read(self, random: Random, share: float) -> int | None:
@@ -122,14 +142,18 @@ class Deletions:
             return random.choice(self._deleted[-MIN_STOCK:])
         return None
 
+    def take_key_to_confirm(self) -> int | None:
+        """Return a key that waits for a read since the last `doubt_stock`, each only once."""
+        return self._due_reads.pop() if self._due_reads else None
+
     def take_unread(self) -> list[int]:
         """Return the keys that were deleted since the last call, or a sample of them, and count them as read."""
         first, self._read_back_count = self._read_back_count, len(self._deleted)
         return self._sample_from(first)
 
     def for_final_reads(self) -> list[int]:
-        """Return the keys that were deleted, or a sample of them, and those in stock."""
-        return [*self._sample_from(0), *self._stock]
+        """Return the keys that were deleted, or a sample of them, and those that wait for their delete."""
+        return [*self._sample_from(0), *self._stock, *sorted(self._unconfirmed)]
 
     def _sample_from(self, first: int) -> list[int]:
         """Return the keys from a position in `_deleted` on, and those whose delete has not ended."""

@@ -198,10 +198,11 @@ class KeyValueWorkload(Workload):
 
     def observe(self, invocation: Invocation, outcome: Outcome) -> Invocation | None:
         """Note which keys a delete or the next cas probe can use. After a rejection, we no longer know the value."""
-        if invocation.f == "read":
-            return None
         key, _value = invocation.value
-        if key in self._deletions:
+        if invocation.f == "read":
+            if outcome.type == "ok" and outcome.value != [key, None]:
+                self._deletions.saw_present([key])
+        elif key in self._deletions:
             self._deletions.saw_outcome(key, outcome)
         elif invocation.steady:
             if outcome.type == "ok":
@@ -215,10 +216,13 @@ class KeyValueWorkload(Workload):
 
         In an eventually consistent store, a write may rightly win against a delete at a node that had not seen it.
         These reads prove that the node had, so the check can count the key if it comes back.
+
+        After any other operation, read a key that a fault has taken out of stock.
         """
         key, _value = invocation.value
         if not self._deletions.is_in_stock(key):
-            return None
+            unconfirmed = self._deletions.take_key_to_confirm()
+            return None if unconfirmed is None else Invocation("read", [unconfirmed, None])
         unread = self.nodes
         if invocation.f == "read":
             unread = self.nodes[self.nodes.index(node) + 1 :] if node in self.nodes else ()
@@ -227,6 +231,8 @@ class KeyValueWorkload(Workload):
     def saw_fault(self, *, is_start: bool) -> None:
         super().saw_fault(is_start=is_start)
         self._deletions.saw_change()
+        if self.is_over_http:
+            self._deletions.doubt_stock()
 
     def small_script(self) -> list[Invocation]:
         """Return operations on one key. A second read comes early, because it can show that an old value returns."""

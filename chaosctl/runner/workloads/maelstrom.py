@@ -217,9 +217,16 @@ class GSet(Commutative):
         return [*self._deletions.before_crash(count, random), *super().last_writes(count, random)]
 
     def observe(self, invocation: Invocation, outcome: Outcome) -> Invocation | None:
-        if invocation.value in self._deletions:
+        if invocation.f == "read" and outcome.type == "ok":
+            self._deletions.saw_present(outcome.value)
+        elif invocation.value in self._deletions:
             self._deletions.saw_outcome(invocation.value, outcome)
         return None
+
+    def saw_fault(self, *, is_start: bool) -> None:
+        super().saw_fault(is_start=is_start)
+        if self.is_over_http:
+            self._deletions.doubt_stock()
 
     def small_script(self) -> list[Invocation]:
         if not self.options.removes:

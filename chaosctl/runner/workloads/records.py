@@ -16,12 +16,16 @@ delete. So clients follow three rules, on which the checks rely:
 
 The exception to rule 2 is a service whose update rejects a deleted record. There, some updates race with the delete.
 
+A delete that finds nothing proves no loss, because a proxy may have repeated it. So after a fault, clients delete a
+record only once a read has found it again. One that is lost stays for the final reads.
+
 All attempts of one write have the same value, from which the adapter derives their common `{id}`.
 """
 
 from collections import Counter, defaultdict, deque
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
+from http import HTTPStatus
 from itertools import count, cycle, islice
 from random import Random
 from typing import Annotated, Any, ClassVar
@@ -107,7 +111,7 @@ class RecordsOptions(WorkloadOptions, frozen=True):
         return {f: 0 for f in OPERATIONS if f not in self.sends}
 
 
-@dataclass
+@dataclass(eq=False)
 class _Record:
     """A record whose create was acknowledged."""
 
@@ -115,6 +119,10 @@ class _Record:
     id: int | str
     is_live: bool = True
     """False while a delete is in flight, and after one that may have taken effect."""
+    is_confirmed: bool = False
+    """Whether its create or a read has shown that it exists, since a fault last started or ended."""
+    sent_updates: list[int] = field(default_factory=list)
+    """The values of all its updates. A read of any other value may have found the next holder of its ID."""
     last_updates: deque[int] = field(default_factory=lambda: deque(maxlen=2))
     """The values of its latest acknowledged updates."""
 
@@ -147,6 +155,9 @@ class Records(Workload):
         self._scripted_writes: defaultdict[int | None, list[Invocation]] = defaultdict(list)  # By value.
         self._due_deletes: Counter[str] = Counter()  # By node.
         self._old_position = 0  # In `_records`: where the search for the next old record to delete goes on.
+        self._to_delete: set[int] = set()  # The old records whose delete waits for a read.
+        self._asked: set[Key] = set()  # The records with a create or a read that began after the last change of faults.
+        self._confirmed: list[_Record] = []
 
         self._in_doubt: dict[int, Invocation] = {}  # By value: writes with `retries` whose last news is indeterminate.
         self._acknowledged_before_fault: list[Invocation] = []
@@ -163,13 +174,17 @@ class Records(Workload):
 
     def create(self) -> Invocation:
         value = next(self._values)
+        self._asked.add(value)
         return self._begin(Invocation("create", [value, value]))
 
     def read(self, name: Key) -> Invocation:
+        self._asked.add(name)
         return Invocation("read", [name, None])
 
     def update(self, name: int) -> Invocation:
-        return self._begin(Invocation("update", [name, next(self._values)]))
+        value = next(self._values)
+        self._by_name[name].sent_updates.append(value)
+        return self._begin(Invocation("update", [name, value]))
 
     def delete(self, name: int) -> Invocation:
         return self._begin(Invocation("delete", [name, None]))
@@ -194,8 +209,11 @@ class Records(Workload):
             return self.delete(record.name)
         return self.create()
 
-    def _may_delete(self, record: _Record) -> bool:
+    def _is_at_rest(self, record: _Record) -> bool:
         return record.is_live and not self._unfinished[record.name]
+
+    def _may_delete(self, record: _Record) -> bool:
+        return record.is_confirmed and self._is_at_rest(record)
 
     def _is_deleted(self, name: int) -> bool:
         return name in self._by_name and not self._by_name[name].is_live
@@ -231,7 +249,15 @@ class Records(Workload):
         kinds = list(self._weights)
         if count < len(kinds):
             random.shuffle(kinds)
-        return [self._write(f, random) for f in islice(cycle(kinds), count)]
+        return [self._last_write(f, random) for f in islice(cycle(kinds), count)]
+
+    def _last_write(self, f: str, random: Random) -> Invocation:
+        """Avoid deleting the newest records. A fault loses those first, and an indeterminate delete would hide that."""
+        if f == "delete" and self._confirmed:
+            for record in random.choices(self._confirmed, k=MAX_PICKS):
+                if self._may_delete(record) and record not in self._records[-NEWEST:]:
+                    return self.delete(record.name)
+        return self._write(f, random)
 
     def read_back(self) -> list[Invocation]:
         """Return a read of each record that was newly written, through every node."""
@@ -281,6 +307,7 @@ class Records(Workload):
 
     def saw_fault(self, *, is_start: bool) -> None:
         """Choose the writes that each node gets again. To the service, that looks as if their responses were lost."""
+        self._forget_confirmations()
         is_due = is_start and "delete" in self.options.sends
         self._due_deletes = Counter(dict.fromkeys(self.nodes, DELETES_PER_FAULT) if is_due else ())
         if not self.options.retried:
@@ -290,6 +317,13 @@ class Records(Workload):
         latest_in_doubt = islice(reversed(self._in_doubt.values()), REPEATS)
         writes = [*self._acknowledged_before_fault, *latest_in_doubt]
         self._repeats = {node: deque(writes) for node in self.nodes}
+
+    def _forget_confirmations(self) -> None:
+        for record in self._confirmed:
+            record.is_confirmed = False
+        self._confirmed.clear()
+        self._asked.clear()
+        self._to_delete.clear()
 
     def _writes_to_repeat(self) -> Iterator[Invocation]:
         """Yield acknowledged writes of every age, because a fault may lose the newest or those in a snapshot."""
@@ -311,9 +345,8 @@ class Records(Workload):
             self._repeated_values.remove(value)
             if read := self.probe_key("read", name):
                 return read
-        if self._due_deletes[node] and (record := self._next_old_record()):
-            self._due_deletes[node] -= 1
-            return self.delete(record.name)
+        if step := self._step_of_due_delete(invocation, node):
+            return step
         while due := self._repeats.get(node):
             write = due.popleft()
             name, value = write.value
@@ -322,12 +355,24 @@ class Records(Workload):
                 return self._begin(write)
         return None
 
+    def _step_of_due_delete(self, served: Invocation, node: str) -> Invocation | None:
+        """Return the delete of the old record that a read has just found, or else the read of the next one."""
+        if served.f == "read" and (name := served.value[0]) in self._to_delete:
+            self._to_delete.remove(name)
+            if self._may_delete(self._by_name[name]):
+                return self.delete(name)
+        if self._due_deletes[node] and (record := self._next_old_record()):
+            self._due_deletes[node] -= 1
+            self._to_delete.add(record.name)
+            return self.read(record.name)
+        return None
+
     def _next_old_record(self) -> _Record | None:
         """Return a record to delete. We skip every second one and the newest, so that a loss of any age can show."""
         while self._old_position < len(self._records) - NEWEST:
             record = self._records[self._old_position]
-            self._old_position += 2 if self._may_delete(record) else 1
-            if self._may_delete(record):
+            self._old_position += 2 if self._is_at_rest(record) else 1
+            if self._is_at_rest(record):
                 return record
         return None
 
@@ -420,6 +465,8 @@ class Records(Workload):
         return Outcome("ok", invocation.value)
 
     def observe(self, invocation: Invocation, outcome: Outcome) -> Invocation | None:
+        if invocation.f == "read" and outcome.type == "ok":
+            self._observe_read(invocation.value[0], outcome.value[1])
         if invocation.f in self.read_only:
             return None
         if invocation is self._rejected_step:  # It has never begun.
@@ -429,13 +476,22 @@ class Records(Workload):
             self._observe_delete(name, outcome)
         else:
             self._observe_write(invocation, outcome)
-        if outcome.type != "fail" and name in self._by_name:
+        if name in self._by_name and (outcome.type != "fail" or _has_found_nothing(outcome)):
             self._unread[name] = None
         return None
 
+    def _observe_read(self, name: int, value: object) -> None:
+        record = self._by_name.get(name)
+        if record and (value == name or value in record.sent_updates):
+            self._confirm(record)
+
+    def _confirm(self, record: _Record) -> None:
+        if record.name in self._asked and not record.is_confirmed:
+            record.is_confirmed = True
+            self._confirmed.append(record)
+
     def _observe_delete(self, name: int, outcome: Outcome) -> None:
-        is_missing = outcome.error is not None and outcome.error[0] == "key-does-not-exist"
-        if outcome.type == "fail" and not is_missing:
+        if outcome.type == "fail" and not _has_found_nothing(outcome):
             self._by_name[name].is_live = True
 
     def _observe_write(self, write: Invocation, outcome: Outcome) -> None:
@@ -456,6 +512,7 @@ class Records(Workload):
         if name not in self._by_name:  # The first ID stays its address, even if a repeat gets another.
             self._by_name[name] = _Record(name, id=outcome.value[2])
             self._records.append(self._by_name[name])
+            self._confirm(self._by_name[name])
         updates = self._by_name[name].last_updates
         if write.f == "update" and value not in updates:
             updates.append(value)
@@ -467,6 +524,11 @@ def _some_live(old_ones: Iterable[_Record], newest: Iterable[_Record]) -> Iterab
     new = [record for record in newest if record.is_live]
     chosen = [*new[-REPEATS:], *old[:: len(old) // REPEATS + 1]]
     return {record.name: record for record in chosen}.values()
+
+
+def _has_found_nothing(outcome: Outcome) -> bool:
+    is_missing = outcome.error is not None and outcome.error[0] == "key-does-not-exist"
+    return is_missing or outcome.status in (HTTPStatus.NOT_FOUND, HTTPStatus.GONE)
 
 
 def _is_overwritten(record: _Record) -> bool:

@@ -1,6 +1,7 @@
 """The clients of `records` meet models of services, over a network that delays and loses requests and responses."""
 
 import heapq
+from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from itertools import count
@@ -35,6 +36,8 @@ class Service:
     ids: str = "fresh"
     on_missing: str = "refuse"
     retried: tuple[str, ...] = ("create", "update")
+    repeat_share: float = 0
+    """The share of deletes and updates that a proxy sends twice, because it has lost the first response."""
     bug: str = ""
     values: dict[int, int] = field(default_factory=dict)
     deleted: dict[int, int] = field(default_factory=dict)
@@ -42,8 +45,12 @@ class Service:
     """The ID of the record to which each value was written. The value stands for the idempotency key."""
     unlisted: set[int] = field(default_factory=set)
     last_id: int = 0
+    first_values: dict[int, int] = field(default_factory=dict)
+    """By ID: the value of the create of its latest record."""
+    revived: set[int] = field(default_factory=set)
+    """The records that an update has brought back, by the value of their create."""
 
-    def serve(self, request: dict) -> dict:
+    def serve(self, request: dict, *, existed_at_arrival: bool = False) -> dict:
         f, key = request["type"], request.get("key")
         ok = {"type": f"{f}_ok"}
         if f == "list":
@@ -52,6 +59,9 @@ class Service:
             return ok | {"id": self.applied[request["value"]]}
         if f == "create":
             key = self._new_id()
+            self.first_values[key] = request["value"]
+        elif f == "update" and key not in self.values and existed_at_arrival and self.bug == "checks too early":
+            self.revived.add(self.first_values[key])
         elif key not in self.values and (f, self.on_missing) != ("update", "upsert"):
             is_ignored = f != "read" and self.on_missing == "ignore"
             return ok if is_ignored else {"type": "error", "code": int(ErrorCode.KEY_DOES_NOT_EXIST)}
@@ -59,6 +69,7 @@ class Service:
             return ok | {"value": self.values[key]}
         if f == "delete":
             self.deleted[key] = self.values.pop(key)
+            self.revived.discard(self.first_values.get(key))
             self.applied = {value: holder for value, holder in self.applied.items() if holder != key}
             return ok
         self.values[key] = request["value"]
@@ -79,6 +90,8 @@ class Service:
                 self.values |= self.deleted
             case "forgets records":
                 self.values.clear()
+            case "forgets updates":
+                self.values = {key: self.first_values[key] for key in self.values}
             case "forgets its last ID":
                 self.last_id = 0
             case "forgets requests":
@@ -107,6 +120,8 @@ class Simulation:
         self._now_ms = 0.0
         self._queue: list[tuple[float, int, Callable[[], object]]] = []
         self._order = count()
+        self._written: Counter[int] = Counter()  # By record: the writes that were sent, and not acknowledged.
+        self._acknowledged: set[int] = set()
 
     def run(self) -> RecordingBuilder:
         for number in range(ROUNDS):
@@ -134,11 +149,26 @@ class Simulation:
     def _crash(self) -> None:
         self.workload.saw_fault(is_start=True)
         self.service.crash()
+        if self.service.bug == "loses one record":
+            self._lose_one_record()
+
+    def _lose_one_record(self) -> None:
+        """Lose the newest record whose writes were all acknowledged, so that nothing can excuse the loss."""
+        names = {self.service.first_values[key]: key for key in self.service.values}
+        name = max(name for name in names if name in self._acknowledged and not self._written[name])
+        del self.service.values[names[name]]
 
     def _send(self, invocation) -> None:
         sent_ms, request = self._now_ms, self.workload.request(invocation)
+        existed = request.get("key") in self.service.values
+        is_write = invocation.f not in self.workload.read_only
+        if is_write:
+            self._written[invocation.value[0]] += 1
 
         def end(outcome) -> None:
+            if is_write and outcome.type == "ok":
+                self._written[invocation.value[0]] -= 1
+                self._acknowledged.add(invocation.value[0])
             self.workload.observe(invocation, outcome)
             result = f"{outcome.type}:{outcome.error[0]}" if outcome.error else outcome.type
             row = {"value": invocation.value, "result": outcome.value, "final": invocation.final}
@@ -146,11 +176,21 @@ class Simulation:
             self._after(0.001, lambda: self._follow(invocation, is_in_doubt=outcome.type == "info"))
 
         def serve() -> None:
-            reply = self.service.serve(request)
+            reply = self.service.serve(request, existed_at_arrival=existed)
             self._after(self.random.uniform(0, 30), lambda: end(outcome_of(self.workload, invocation, reply)))
 
+        def serve_twice() -> None:
+            """A late repeat does real harm, unless the service has fresh IDs and recognizes an update."""
+            self.service.serve(request, existed_at_arrival=existed)
+            is_harmless = self.service.ids == "fresh" and invocation.f in ("delete", *self.service.retried)
+            if is_harmless:
+                self._after(self.random.uniform(0, 20), serve)
+            else:
+                serve()
+
         if invocation.final or self.random.random() > 0.08:
-            self._after(self.random.uniform(0, 30), serve)
+            is_repeated = invocation.f in ("update", "delete") and self.random.random() < self.service.repeat_share
+            self._after(self.random.uniform(0, 30), serve_twice if is_repeated else serve)
             return
         if self.random.random() < 0.75:  # The request arrives, perhaps long after its client has given up.
             self._after(self.random.uniform(0, 400), lambda: self.service.serve(request))

@@ -17,7 +17,7 @@ from tests.conftest import plan_of
 
 NODES = ("n1", "n2", "n3")
 STORES = ["single", "primary-backup", "quorum-register", "raft", "multi-paxos"]
-OUTCOMES = [Outcome("info", error=["net-timeout"]), Outcome("fail", error=[NOT_SENT]), *[Outcome("ok")] * 8]
+OUTCOMES = [Outcome("info", error=["net-timeout"]), Outcome("fail", error=[NOT_SENT]), *[Outcome("ok", [])] * 8]
 
 
 def key_value(**options):
@@ -34,7 +34,7 @@ def served(workload, count):
     operations = []
     for _ in range(count):
         operations.append(workload.next(0, random))
-        workload.observe(operations[-1], Outcome("ok"))
+        workload.observe(operations[-1], Outcome("ok", []))
     return operations
 
 
@@ -67,6 +67,35 @@ def test_a_key_is_deleted_once_after_its_only_write_was_acknowledged(has_keys, s
             if operation.f in ("delete", "remove") and outcome.type == "fail":
                 deleted.remove(key_of(operation))
     assert len(deleted) > 40
+
+
+@pytest.mark.parametrize("has_keys", [True, False])
+def test_over_http_a_key_that_a_fault_has_lost_is_not_deleted(has_keys):
+    workload = key_value(deletes=0.1) if has_keys else g_set(removes=0.1)
+    workload.is_over_http = True
+    random = Random(1)
+    stored = set()
+
+    def serve(operation):
+        key = operation.value[0] if has_keys else operation.value
+        if operation.f in ("write", "add"):
+            stored.add(key)
+        elif operation.f != "read":
+            stored.remove(key)
+        result = [key, 1 if key in stored else None] if has_keys else sorted(stored)
+        workload.observe(operation, Outcome("ok", result))
+        if probe := workload.follow_up(operation, "n3"):
+            serve(probe)
+
+    for _ in range(200):
+        serve(workload.next(0, random))
+    lost = {key for key in stored if key % 2}
+    stored -= lost
+    kept = set(stored)
+    workload.saw_fault(is_start=True)
+    for _ in range(500):
+        serve(workload.next(0, random))
+    assert kept - stored
 
 
 def test_deletes_get_their_share_and_leave_writes_for_the_keys_of_the_file():

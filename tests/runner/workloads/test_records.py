@@ -1,6 +1,7 @@
 """Clients of `records` keep the rules on which its checks rely, whatever the outcomes of their operations are."""
 
 from collections import Counter
+from itertools import cycle
 from random import Random
 
 import pytest
@@ -17,8 +18,9 @@ def records(**options):
     return Records(RecordsOptions(**options), NODES, {})
 
 
-def acknowledge(workload, invocation):
-    workload.observe(invocation, workload.outcome(invocation, {"id": f"id-{invocation.value[0]}", "value": None}))
+def acknowledge(workload, invocation, **reply):
+    reply = {"id": f"id-{invocation.value[0]}", "value": invocation.value[0]} | reply
+    workload.observe(invocation, workload.outcome(invocation, reply))
     return invocation
 
 
@@ -121,9 +123,38 @@ def test_each_node_deletes_old_records_of_its_own_when_a_fault_starts():
     workload = records()
     names = [acknowledge(workload, workload.create()).value[0] for _ in range(20)]
     workload.saw_fault(is_start=True)
-    deletes = [workload.follow_up(workload.read(1), node) for node in NODES * 3]
-    assert [each and each.f for each in deletes] == ["delete"] * 4 + [None] * 2
-    assert len({each.value[0] for each in deletes[:4]}.intersection(names[:10])) == 4
+    deleted = set()
+    for node in NODES:
+        probes = [workload.read(1)]
+        while probe := workload.follow_up(probes[-1], node):
+            probes.append(acknowledge(workload, probe))
+        assert [each.f for each in probes[1:]] == ["read", "delete"] * 2
+        deleted.update(each.value[0] for each in probes if each.f == "delete")
+    assert len(deleted.intersection(names[:10])) == 4
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_after_a_fault_clients_delete_only_the_records_that_a_read_has_found(seed):
+    workload, random = records(races_deletes=True), Random(seed)
+    names = [acknowledge(workload, workload.create()).value[0] for _ in range(30)]
+    values = dict(zip(names, cycle([None, names[-1] + 1000, "own"])))  # Lost, replaced by another record, and kept.
+    early_reads = [workload.read(name) for name in names]
+    workload.saw_fault(is_start=True)
+    for read in early_reads:
+        acknowledge(workload, read)
+
+    deleted = set()
+    for _ in range(100):
+        operations = [workload.next(0, random), *workload.race(4, random), *workload.last_writes(3, random)]
+        for operation in operations:
+            name = operation.value[0]
+            if operation.f == "create":
+                continue
+            acknowledge(workload, operation, value=name if values[name] == "own" else values[name])
+            if operation.f == "delete":
+                deleted.add(name)
+            operations += filter(None, [workload.follow_up(operation, "n1")])
+    assert {values[name] for name in deleted} == {"own"}
 
 
 def test_a_write_is_retried_as_often_as_the_file_says():

@@ -5,27 +5,29 @@ from itertools import product
 import pytest
 
 from chaosctl.analysis.facts.records import records_of
-from chaosctl.analysis.facts.tombstones import unjudged_records
+from chaosctl.analysis.facts.resurrections import resurrections_of
+from chaosctl.analysis.facts.reused_ids import unjudged_records
+from chaosctl.analysis.facts.visibility import visibility_of
 from chaosctl.analysis.metrics.consistency import checked_reads, lost_writes
 from chaosctl.analysis.verdict.checking import judge_check
 from tests.analysis.checks.record_services import CHECKS, Service, Simulation
 
-STYLES = list(
-    product(("fresh", "highest", "lowest"), ("refuse", "ignore", "upsert"), (("create",), ("create", "update")))
-)
+IDS = ("fresh", "highest", "lowest")
+REPEAT_SHARE = 0.3
+STYLES = list(product(IDS, ("refuse", "ignore", "upsert"), (("create",), ("create", "update"))))
 
 
 def assert_no_alarm(style: tuple, seeds: range) -> None:
     record_count = unjudged_count = 0
     for seed in seeds:
-        recording = Simulation(Service(*style), seed).run().recording()
+        recording = Simulation(Service(*style, repeat_share=REPEAT_SHARE * (seed % 2)), seed).run().recording()
         results = {name: judge_check(name, recording) for name in CHECKS}
         assert {name: result.why for name, result in results.items() if result.result != "pass"} == {}, seed
         assert lost_writes(recording).lost_count == 0, seed
         assert not any(read.is_stale for read in checked_reads(recording)), seed
         record_count += len(records_of(recording).by_name)
         unjudged_count += len(unjudged_records(recording))
-    assert unjudged_count <= (0 if style[0] == "fresh" else record_count / 2)
+    assert unjudged_count <= (0 if style[0] == "fresh" else record_count / 10)
 
 
 @pytest.mark.parametrize("style", STYLES, ids=str)
@@ -45,6 +47,7 @@ def test_a_correct_service_raises_no_alarm_with_many_seeds(style):
     [
         ("forgets deletes", "no-resurrection"),
         ("forgets records", "durability"),
+        ("forgets updates", "durability"),
         ("forgets its last ID", "unique-ids"),
         ("forgets requests", "at-most-once"),
         ("forgets its index", "list-matches-reads"),
@@ -53,4 +56,40 @@ def test_a_correct_service_raises_no_alarm_with_many_seeds(style):
 @pytest.mark.thorough
 def test_a_planted_bug_fails_its_check(bug, check):
     for seed in range(3):
-        assert Simulation(Service(bug=bug), seed).run().check(check).result == "fail", seed
+        assert Simulation(Service(repeat_share=REPEAT_SHARE, bug=bug), seed).run().check(check).result == "fail", seed
+
+
+def assert_one_loss_is_found(ids: str, seeds: range) -> None:
+    for seed in seeds:
+        run = Simulation(Service(ids, repeat_share=REPEAT_SHARE, bug="loses one record"), seed).run()
+        failed = {name for name in CHECKS if run.check(name).result == "fail"}
+        if ids == "fresh":
+            assert failed >= {"linearizable", "durability"}, seed
+            assert len({write.key for write in visibility_of(run.recording()).lost}) == 1, seed
+        else:  # A write to the lost record may reach the next holder of its ID, and so seem to restore it.
+            assert failed & {"durability", "unique-ids"}, seed
+
+
+def assert_revivals_are_found(ids: str, seeds: range) -> None:
+    found_count = 0
+    for seed in seeds:
+        service = Service(ids, repeat_share=REPEAT_SHARE, bug="checks too early")
+        recording = Simulation(service, seed).run().recording()
+        records = records_of(recording).by_name
+        found = {case.delete.key for case in resurrections_of(recording).cases}
+        excused = {record.key for record in unjudged_records(recording)}
+        revived = {records[name].key for name in service.revived if records[name].delete.outcome == "ok"}
+        assert found == revived - excused, seed
+        found_count += len(found)
+    assert found_count > 0
+
+
+@pytest.mark.parametrize("ids", IDS)
+@pytest.mark.parametrize("assert_found", [assert_one_loss_is_found, assert_revivals_are_found])
+@pytest.mark.parametrize(
+    "seeds",
+    [pytest.param(range(8), marks=pytest.mark.thorough), pytest.param(range(8, 60), marks=pytest.mark.conformance)],
+    ids=str,
+)
+def test_neither_a_proxy_nor_a_reused_id_hides_a_bug(ids, assert_found, seeds):
+    assert_found(ids, seeds)
