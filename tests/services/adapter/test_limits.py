@@ -78,6 +78,12 @@ def test_a_list_beyond_a_limit_ends_the_run(exceeded, monkeypatch, limit, bound,
     assert len(exceeded) == 1
 
 
+def test_a_long_chain_of_redirects_ends_the_run(service, exceeded):
+    service.respond(307)  # Each one leads to a longer path.
+    assert outcome_of(service.driver(), READ) == "indeterminate"
+    assert len(exceeded) == 1
+
+
 def test_a_list_of_timely_pages_reaches_our_limit_before_its_client_times_out():
     assert pages.MAX_LIST_S <= LIST_PATIENCE_S
 

@@ -31,6 +31,7 @@ from chaosctl.services.adapter.http.options import HttpOptions, NodeAddress, Req
 from chaosctl.services.adapter.http.redirects import Redirects, stop_at_secret
 from chaosctl.services.adapter.http.statuses import FORM_REDIRECT_STATUSES, LOGIN_REQUIRED_STATUSES, REDIRECT_STATUSES
 from chaosctl.services.adapter.http.tokens import tokens_in
+from chaosctl.services.adapter.limits import TooLarge
 from chaosctl.services.adapter.notices import NOTICES
 from chaosctl.services.adapter.shared_state import SharedState
 from chaosctl.services.servers.system import Indeterminate, Rejected
@@ -305,17 +306,22 @@ class HttpSession:
         response = client.send(request.method, url, cookie_header(jar, url) | headers, body)
         received = parse_cookies(url, response.cookies)
         node = self._address.node
+        visited = [url]
         for _ in range(max_redirects):
             if response.status not in REDIRECT_STATUSES or response.location is None:
                 break
             target = self._redirects.target_of(url, response.location)
             url, node = target.url, target.node
+            visited.append(url)
             if target.node:
                 own_headers = {"Host": target.host} | cookie_header(with_cookies(jar, received), url)
                 response = client.send(request.method, target.route, own_headers | headers, body)
                 received += parse_cookies(url, response.cookies)
             else:
                 response = self._send_outside(client.timeout_s, request.method, target.url, headers, body)
+        # Redirects in a circle, as during an election, are an outage for any client. Others only meet our limit.
+        if response.status in REDIRECT_STATUSES and response.location and len(set(visited)) > MAX_REDIRECTS:
+            raise TooLarge(f"more than {MAX_REDIRECTS} redirects", "Send the request to where they lead.")
         if not response.has_length:
             response = msgspec.structs.replace(response, node=node)
         return response, received
