@@ -26,8 +26,10 @@ from chaosctl.runner.cluster.router import MAX_JSON_DEPTH
 from chaosctl.runner.runtimes import lines
 from chaosctl.runner.workloads.operation_log import MAX_SENT_OPERATIONS
 from chaosctl.search.baselines import file as baseline_file
+from chaosctl.services.adapter.http import pages
 from chaosctl.services.adapter.http.messages import MAX_RESPONSE_BYTES
 from chaosctl.services.adapter.http.session import MAX_REDIRECTS
+from chaosctl.services.adapter.limits import MAX_ID_CHARS, MAX_VALUE_CHARS
 from chaosctl.services.experiment.model import ServiceTable
 from chaosctl.services.requests.scenario import MAX_REQUESTS
 
@@ -35,6 +37,7 @@ PAGE = Path(__file__).parent / "reference" / "experiment.md.in"
 HEADINGS = "| what | limit | beyond the limit |\n|---|---|---|\n"
 
 REFUSED = "refused"
+UNKNOWN = "the run ends as `unknown`"
 
 BYTES_PER_UNIT = {"GB": 10**9, "MiB": 2**20, "MB": 10**6, "KiB": 2**10, "B": 1}
 
@@ -99,8 +102,16 @@ LIMITS = (
     _size("A message of your own node", lines.MAX_LINE_BYTES, "it is dropped and reported"),
     _count("Levels of JSON in such a message", MAX_JSON_DEPTH, "it is dropped and reported"),
     _size("The variables of a node", MAX_VARIABLES_BYTES, "invariants are checked only until then"),
-    _size("An HTTP response", MAX_RESPONSE_BYTES, "the request ends with an error"),
-    _count("Redirects of one request", MAX_REDIRECTS, "they are not followed"),
+    _size("An HTTP response, also after decompression", MAX_RESPONSE_BYTES, UNKNOWN),
+    _count("Redirects of one request, unless they run in a circle", MAX_REDIRECTS, UNKNOWN),
+    _count("Characters of an ID that a service chooses", MAX_ID_CHARS, UNKNOWN),
+    _count("Characters of a value that a service returns", MAX_VALUE_CHARS, "its start and a hash are recorded"),
+    _size("The recorded values of one operation of a service", lines.MAX_LINE_BYTES, UNKNOWN),
+    _count("Levels of JSON in them", MAX_JSON_DEPTH, UNKNOWN),
+    _count("Pages of a list", pages.MAX_PAGES, UNKNOWN),
+    _count("Empty pages in a row", pages.MAX_EMPTY_PAGES, UNKNOWN),
+    _size("The values on all pages of a list", pages.MAX_LIST_CHARS, UNKNOWN),
+    Limit("The time to read all pages", values.duration_text(pages.MAX_LIST_S), UNKNOWN),
     _count("Requests in one run of a scenario", MAX_REQUESTS, "it counts as not finished"),
     _count("Rows that change in a trial", MAX_CHANGES, "the trial is not judged"),
     Limit(
