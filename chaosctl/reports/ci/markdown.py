@@ -26,11 +26,20 @@ from chaosctl.reports.searches.compare_screen import compare_screen, variant_tab
 from chaosctl.reports.terminal.full import print_details
 from chaosctl.reports.wording.formatting import join_nonempty
 from chaosctl.reports.wording.symbols import UNICODE
+from chaosctl.support.text import escape_lines
 
 CODE_COLUMNS = 100
 """A code block of this width fits on a GitHub page without scrolling."""
 
 _MARKUP_CHARACTER = re.compile(r"([\\`*_{}\[\]<>#|~&@])")
+
+_REFERENCE_START = re.compile(r"@(?=\S)|(?:#|GH-)(?=\d)|:(?=//)|www(?=\.)", re.IGNORECASE)
+"""Where GitHub begins a mention, a reference to an issue, or a link, which may lead to an issue too.
+
+It finds the first two in the rendered page, so a backslash does not stop them (github/cmark-gfm, issue 181).
+"""
+
+CUT_NOTICE = "The rest is left out, because GitHub takes at most 1 MiB. `chaosctl report` shows each result in full."
 
 
 def render(run: StoredRun) -> str:
@@ -66,7 +75,7 @@ def screen_markdown(screen: Screen, first_block: str = "") -> str:
 
 def folded(line: str, report: str) -> str:
     """Return one line of plain text, which opens to show a report."""
-    return f"<details><summary>{html.escape(line)}</summary>\n\n{report}\n</details>\n"
+    return f"<details><summary>{_without_references(html.escape(line))}</summary>\n\n{report}\n</details>\n"
 
 
 def table(rows: Sequence[Sequence[str]], text_columns: int = 1) -> str:
@@ -76,13 +85,51 @@ def table(rows: Sequence[Sequence[str]], text_columns: int = 1) -> str:
 
 
 def escape(text: str) -> str:
-    """Escape the characters that have a meaning in Markdown or HTML."""
-    return _MARKUP_CHARACTER.sub(r"\\\1", text)
+    """Escape the characters that have a meaning in Markdown or HTML, or to GitHub."""
+    return _without_references(_MARKUP_CHARACTER.sub(r"\\\1", text))
 
 
 def code_block(text: str) -> str:
     """Fence a text. Three backticks in it are spaced out, because they would end the block early."""
-    return f"```text\n{text.replace('```', '` ` `')}\n```"
+    return f"```text\n{escape_lines(text).replace('```', '` ` `')}\n```"
+
+
+def shortened(report: str, max_bytes: int) -> str:
+    """Return a report of at most that size in UTF-8: its first lines and a notice, or "" if not even that fits.
+
+    We close the blocks that are open at the cut, or the text that is appended next would lose its protection.
+    """
+    if len(report.encode()) <= max_bytes:
+        return report
+    kept: list[str] = []
+    closing_lines: list[str] = []
+    room = max_bytes - len(CUT_NOTICE) - len("\n\n")
+    for line in report.split("\n"):
+        closing_after = _closing_lines_after(line, closing_lines)
+        room -= len(line.encode()) + 1
+        if room < sum(len(each) + 1 for each in closing_after):
+            break
+        kept.append(line)
+        closing_lines = closing_after
+    cut = "\n".join([*kept, *closing_lines, "", CUT_NOTICE, ""])
+    return cut if len(cut.encode()) <= max_bytes else ""
+
+
+def _closing_lines_after(line: str, closing_lines: list[str]) -> list[str]:
+    """Return the lines that close all open blocks, the innermost first, given those from before this line."""
+    if closing_lines[:1] == [line]:
+        return closing_lines[1:]
+    if "```" in closing_lines:
+        return closing_lines
+    if line.startswith("```"):
+        return ["```", *closing_lines]
+    if line.startswith("<details>"):
+        return ["</details>", *closing_lines]
+    return closing_lines
+
+
+def _without_references(markup: str) -> str:
+    return _REFERENCE_START.sub(r"\g<0>&ZeroWidthSpace;", markup)
 
 
 def _matrix_table(matrix: Matrix) -> str:
