@@ -175,7 +175,7 @@ def test_only_an_unexplained_403_is_repeated_and_only_once(service, operation, k
 
 def test_the_preflight_logs_in_again_and_names_the_login_if_that_does_not_help(service):
     service.answer = sessions = Sessions(status=403)
-    driver = service.driver(login={"method": "POST", "path": "/login"})
+    driver = service.driver(login={"method": "POST", "path": "/login"}, headers={"Node": "n1"})
     for _ in range(2):
         sessions.valid.clear()
         assert outcome_of(driver, WRITE | {"preflight": None}) == "ok"
