@@ -116,12 +116,17 @@ def data_folders(service: ComposeService, kind: str | None) -> Iterator[Path]:
     """Yield the folders of this machine in which a server keeps its data. A program has none."""
     if not stores_data(service, kind):
         return
-    own_folders = [service.variable("PGDATA"), _option(service, "dir|datadir|dbpath")]
+    own_folders = named_data_folders(service)
     for mount in service.mounts:
-        has_own_folder = any(Path(folder).is_relative_to(mount.target) for folder in filter(None, own_folders))
+        has_own_folder = any(Path(folder).is_relative_to(mount.target) for folder in own_folders)
         is_for_data = has_own_folder or re.search(USUAL_DATA_FOLDERS, str(mount.target))
         if is_for_data and mount.is_writable and not os.path.isfile(mount.source):
             yield mount.source
+
+
+def named_data_folders(server: ComposeService) -> list[str]:
+    """Return the folders of its container that a server's settings name for its data."""
+    return [folder for folder in (server.variable("PGDATA"), _option(server, "dir|datadir|dbpath")) if folder]
 
 
 def has_append_only_file(redis: ComposeService) -> bool:

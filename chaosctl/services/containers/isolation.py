@@ -6,6 +6,7 @@
     `ports`, `restart`, `labels`, `logging`    none: the runner restarts nodes, and other tools must not find them
     `depends_on`                               none: the runner starts the nodes in that order
     a bind mount                               a copy, if the container could write to it (files.py)
+    a server's `tmpfs`                         a volume in memory, which outlasts a crash (tmpfs.py)
     `build`                                    an image with a tag of our own (images.py)
 
 An *anchor* is a small container that owns the network of a node, so that the network survives when the node's own
@@ -15,12 +16,13 @@ We copy only the keys that are known to be harmless. A service whose settings re
 because `unsafe_settings` finds those settings when the experiment is loaded.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
 from chaosctl.services.compose.project import ComposeProject, ComposeService, Mount, Settings
 from chaosctl.services.containers import anchor
+from chaosctl.services.containers.tmpfs import tmpfs_of, volume_mount
 
 PROGRAM_KEYS = (
     *("entrypoint", "command", "environment", "working_dir", "user", "group_add", "init", "tty", "stdin_open"),
@@ -49,6 +51,8 @@ class IsolatedProject:
     services: Mapping[str, ComposeService]
     labels: Mapping[str, str]
     socket_folder: Path
+    server_nodes: Collection[str]
+    """The databases, brokers and other stores."""
 
     def container_name(self, node: str) -> str:
         return f"{self.name}-{node}"
@@ -69,16 +73,19 @@ class IsolatedProject:
         sockets, and `source_of` returns the path to mount. Both give paths as the engine sees them.
         """
         services = {}
+        volumes = {name: {"labels": self.labels} for name in self.original.settings.get("volumes", ())}
         for node, service in self.services.items():
             mounts = [_bind(source_of(mount), mount) for mount in service.mounts]
             services[node] = self._container(node, images[service.name], mounts)
             services[self.anchor_name(node)] = self._anchor(node, anchor_image, socket_source)
+            if node in self.server_nodes:
+                volumes |= self._replace_tmpfs(node, services[node], services[self.anchor_name(node)])
         networks = {"default", *self.original.settings.get("networks", ())}
         return {
             "name": self.name,
             "services": services,
             "networks": {name: {"labels": self.labels, "enable_ipv6": False} for name in networks},
-            "volumes": {name: {"labels": self.labels} for name in self.original.settings.get("volumes", ())},
+            "volumes": volumes,
         }
 
     def _container(self, node: str, image: str, mounts: list[Settings]) -> Settings:
@@ -120,6 +127,18 @@ class IsolatedProject:
             "sysctls": _sysctls(settings, of_network=True),
             "logging": {"driver": "json-file"},
         }
+
+    def _replace_tmpfs(self, node: str, container: Settings, its_anchor: Settings) -> Settings:
+        """Give both a volume in place of each tmpfs of the container, and return the definitions of those volumes."""
+        container.pop("tmpfs", None)
+        container["volumes"] = [volume for volume in container["volumes"] if volume.get("type") != "tmpfs"]
+        definitions = {}
+        for number, tmpfs in enumerate(tmpfs_of(self.services[node])):
+            name = f"{node}.tmpfs-{number}"
+            definitions[name] = tmpfs.definition | {"labels": self.labels}
+            container["volumes"].append(volume_mount(name, tmpfs.target))
+            its_anchor["volumes"].append(volume_mount(name, f"/{name}"))
+        return definitions
 
     def _link_aliases(self, service: ComposeService) -> list[str]:
         """Return the names that others give a service with `links: ["service:alias"]`."""
