@@ -66,6 +66,11 @@ class Call(msgspec.Struct, gc=False):
         return self.due_ns < 0 or self.invoked.probe or self.invoked.final
 
     @property
+    def is_deferred(self) -> bool:
+        """Whether it is a write that was acknowledged, but may take effect at any later time."""
+        return self.outcome == "ok" and self.last.deferred
+
+    @property
     def due_ns(self) -> int:
         """When the operation should have been sent. Its latency and its timeout run from here."""
         return self.invoked.time - self.invoked.waited
@@ -185,7 +190,8 @@ def workload_calls(recording: Recording) -> list[Call]:
 
     This excludes chaosctl's own operations, and those that they have `crowded_out`. It also excludes operations that
     were still within their timeout when an interrupted run ended, because they might have succeeded. A rejection counts
-    as a failure here if the system had begun to reject that operation permanently.
+    as a failure here if the system had begun to reject that operation permanently. An unclear read is left out, because
+    it is neither a success nor a failure.
     """
     last_ns = recording.operations[-1].time if recording.operations else 0
     rejected_since_ns = permanently_rejected(recording)
@@ -193,7 +199,7 @@ def workload_calls(recording: Recording) -> list[Call]:
     calls = []
     for call in _all_calls(recording):
         may_still_complete = call.completed is None and call.deadline_ns > last_ns
-        if not (call.is_own or may_still_complete or call.invoked.index in left_out):
+        if not (call.is_own or call.last.is_unclear or may_still_complete or call.invoked.index in left_out):
             since_ns = rejected_since_ns.get((call.node, call.invoked.f), END_OF_TIME)
             is_outage = call.last.refused and call.ended_ns > since_ns
             calls.append(call.as_failed() if is_outage else call)

@@ -12,7 +12,7 @@ from typing import Any, Literal
 
 import msgspec
 
-from chaosctl.node.messages import INDEFINITE_ERRORS, OUTAGE_ERRORS, ErrorCode, TimerSetting, error_name
+from chaosctl.node.messages import INDEFINITE_ERRORS, OUTAGE_ERRORS, UNCLEAR, ErrorCode, TimerSetting, error_name
 
 BEFORE_FIRST_ROW = -1
 """An index before all rows of the history. The initial value of a key counts as written there."""
@@ -84,6 +84,8 @@ class Operation(msgspec.Struct, kw_only=True, omit_defaults=True, gc=False):
     """
     refused: bool = False
     """Whether a business rule of the application rejected it, for example for insufficient funds."""
+    deferred: bool = False
+    """In a success: whether the service has only accepted the write, with status 202, and may carry it out later."""
     probe: bool = False
     """Whether it was sent in addition to the workload, as a retry is. It does not count for availability or latency."""
     steady: bool = False
@@ -93,6 +95,11 @@ class Operation(msgspec.Struct, kw_only=True, omit_defaults=True, gc=False):
     def is_result(self) -> bool:
         """Whether this row shows that the system was available."""
         return self.type == "ok" or self.refused
+
+    @property
+    def is_unclear(self) -> bool:
+        """Whether a read has returned no value, but a new field. That proves neither a loss nor an outage."""
+        return self.error is not None and self.error[:1] == [UNCLEAR]
 
     @property
     def error_label(self) -> str:

@@ -84,10 +84,28 @@ def overdue_in_final_read(recording: Recording, read: Call, since_ns: int, findi
 def why_still_lagging(recording: Recording) -> CheckResult | None:
     """Return an unknown result if the lag of the reads may explain all that the final reads lack."""
     visibility = visibility_of(recording)
-    if not (visibility.lag_ns and visibility.pending) or visibility.lost or visibility.unreplicated:
+    if visibility.lost or visibility.unreplicated:
         return None
+    if not (visibility.lag_ns and visibility.pending) or visibility.awaited:
+        return why_still_deferred(recording)
     lag_s = visibility.lag_ns / NS_PER_S
     return still_settling(recording, f"The final reads lack recent writes, but reads lagged by up to {lag_s:.3g} s.")
+
+
+def why_still_deferred(recording: Recording, *verbs: str) -> CheckResult | None:
+    """Return an unknown result if the final reads lack writes that the service may still carry out.
+
+    With `verbs`, only such writes count.
+    """
+    awaited = visibility_of(recording).awaited
+    if verbs:
+        awaited = {write for write in awaited if recording.info.verb_of(write.call.invoked.f) in verbs}
+    if awaited:
+        writes = count_text(len(awaited), "write")
+        return untested(f"The final reads lack {writes} with status 202, which may still take effect.").with_detail(
+            "That proves a loss only after every node has served for `recovery_timeout`."
+        )
+    return None
 
 
 def why_paged(recording: Recording) -> CheckResult | None:

@@ -72,7 +72,8 @@ def _undone_writes(info: RunInfo, visibility: Visibility, cases: Iterable[Resurr
 
 
 def _deleted_keys(recording: Recording, visibility: Visibility, deletes: list[Write]) -> dict[Hashable, "_Key"]:
-    keys = {delete.key: _Key(recording) for delete in deletes}
+    overdue = visibility.lost | visibility.unreplicated
+    keys = {delete.key: _Key(recording, overdue) for delete in deletes}
     for write in visibility.writes:
         if write.key in keys and write.may_have_happened and not _is_delete(recording.info, write):
             keys[write.key].writes_by_value[write.value].append(write)
@@ -89,7 +90,8 @@ def _is_delete(info: RunInfo, write: Write) -> bool:
 class _Key:
     """The reads of one register or set, and its writes other than deletes."""
 
-    def __init__(self, recording: Recording) -> None:
+    def __init__(self, recording: Recording, overdue: set[Write]) -> None:
+        self.overdue = overdue
         self.recording = recording
         self.info = recording.info
         self.writes_by_value: defaultdict[Hashable, list[Write]] = defaultdict(list)
@@ -116,7 +118,14 @@ class _Key:
         return [read for read in reads if not read.call.invoked.final] + finals
 
     def reads_after(self, delete: Write) -> list[Read]:
-        return [read for read in self.returned if delete.ack_index < read.invocation_index]
+        """Return the reads since a delete took effect. A deferred one counts from when it showed, or was overdue."""
+        if delete.effect_index == END_OF_TIME and delete in self.overdue:
+            return [read for read in self.returned if delete in read.missed]
+        return [
+            read
+            for read in self.returned
+            if delete.effect_index < read.invocation_index or read.call is delete.shown_by
+        ]
 
     def values_deleted_by(self, delete: Write) -> set[Hashable]:
         """Return the values that no read may return after this delete."""
@@ -124,6 +133,8 @@ class _Key:
             # A removal may cover only one of several adds, as in an observed-remove set.
             adds = self.writes_by_value.get(delete.value, [])
             is_sent_before = len(adds) == 1 and adds[0].invocation_index < delete.invocation_index
+            if is_sent_before and adds[0].call.is_deferred:
+                is_sent_before = adds[0].effect_index < delete.invocation_index
             return {delete.value} if is_sent_before and self._must_lose(adds[0], delete) else set()
         return {
             value
@@ -132,9 +143,10 @@ class _Key:
         }
 
     def _all_precede(self, writes: list[Write], delete: Write) -> bool:
-        if self.info.workload_options.get("update_refuses_deleted"):
+        is_update = all(self.info.verb_of(write.call.invoked.f) != "create" for write in writes)
+        if is_update and self.info.workload_options.get("update_refuses_deleted"):
             return True  # An update that came after the delete would have had no effect.
-        if all(write.ack_index < delete.invocation_index for write in writes):
+        if all(write.effect_index < delete.invocation_index for write in writes):
             return True
         return len(writes) == 1 and bool(self._nodes_that_returned(writes[0], delete))
 

@@ -67,7 +67,8 @@ def _late_updates(record: RecordHistory) -> Iterator[_LateUpdate]:
     for value, attempts in record.attempts.items():
         if value == record.name:
             continue
-        if any(call.outcome == "info" for call in attempts):
+        is_shown = any(read.last.index < record.delete.invoked.index for read in _reads_of(record, value))
+        if any(call.outcome == "info" or (call.is_deferred and not is_shown) for call in attempts):
             yield _LateUpdate(record, value, END_OF_TIME)
             continue
         # One that found nothing may be a proxy's repeat of one that took effect.
@@ -93,7 +94,7 @@ def _revivals(update: _LateUpdate) -> list[Call]:
     reads = [call for call in record.calls if call.verb == "read" and call.outcome == "ok"]
     own_values = list(record.attempts)
     signs = [read for read in reads if read.result[1] not in own_values and record.may_be_deleted_by(read)]
-    if record.delete and record.delete.outcome == "ok":
+    if record.delete and record.delete.outcome == "ok" and not record.delete.is_deferred:
         signs.append(record.delete)
     gone_index = min((call.last.index for call in signs), default=END_OF_TIME)
     return [read for read in _reads_of(record, update.value) if read.invoked.index > gone_index]
@@ -102,7 +103,7 @@ def _revivals(update: _LateUpdate) -> list[Call]:
 def _may_show(record: RecordHistory, reads: list[Call]) -> bool:
     """Return whether a record may have existed during one of these reads."""
     delete = record.delete
-    gone_index = delete.last.index if delete and delete.outcome == "ok" else END_OF_TIME
+    gone_index = delete.last.index if delete and delete.outcome == "ok" and not delete.is_deferred else END_OF_TIME
     return any(record.creates[0].invoked.index < read.last.index and read.invoked.index < gone_index for read in reads)
 
 

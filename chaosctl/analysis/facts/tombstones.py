@@ -7,7 +7,8 @@ Five rules do that. A key-value store needs only the first, and a set only the o
 
 1. A delete writes the *tombstone*. A miss reads the tombstone if a delete that may have taken effect was sent before
    the read ended, and otherwise null. An update or a delete that finds nothing is such a read, and no write, unless a
-   proxy may have repeated it (`deletes.py`).
+   proxy may have repeated it (`deletes.py`). A miss that may show either, as while the first write is still deferred,
+   is left out.
 2. A service may use the ID of a deleted record again. So if one of two records with an ID may be deleted, the value of
    the other is a miss.
 3. An acknowledged update that ended after the delete was sent is indeterminate, because many services acknowledge an
@@ -33,7 +34,7 @@ from chaosctl.analysis.facts.reused_ids import unjudged_records
 from chaosctl.analysis.facts.values import hashable
 from chaosctl.recording.calls import Call, calls_of
 from chaosctl.recording.recording import Recording, RunInfo, cached_per_recording
-from chaosctl.recording.records import Operation, Outcome
+from chaosctl.recording.records import BEFORE_FIRST_ROW, Operation, Outcome
 from chaosctl.recording.semantics import RECORD_NOUN, VERBS, Semantics
 from chaosctl.support.units import END_OF_TIME
 
@@ -122,8 +123,10 @@ class _Key:
         self._changes = [call for call in calls if call.verb != "read" and call.outcome != "fail"]
         self._deletes = [call for call in self._changes if call.verb == "delete"]
         self._delete_sent_index = min((call.invoked.index for call in self._deletes), default=END_OF_TIME)
-        acknowledged = [call for call in self._changes if call.outcome == "ok"]
-        self._changed_index = min((call.last.index for call in acknowledged), default=END_OF_TIME)
+        done = [call for call in self._changes if call.outcome == "ok" and not call.is_deferred]
+        if any(call.is_deferred for call in self._changes):
+            done += [call for call in calls if call.verb == "read" and call.outcome == "ok" and not self._is_miss(call)]
+        self._changed_index = min((call.last.index for call in done), default=END_OF_TIME)
 
     def rows(self) -> Iterator[Operation]:
         for call in self._calls:
@@ -183,14 +186,25 @@ def _rows_of_records(recording: Recording) -> Iterator[Operation]:
 
 
 def _reads_of_record(info: RunInfo, records: RecordIndex, record: RecordHistory) -> Iterator[Operation]:
+    created_index = _created_index(records, record)
     for call in record.calls:
         if call.verb == "read" and call.outcome != "ok":
             yield from (replace(row, value=[record.key, None]) for row in call.rows)
         elif call.verb == "read" or _is_missed_update(record, call):
             value = value_found(records, record, call)
             if value is None and record.may_be_deleted_by(call):
+                if call.invoked.index < created_index:
+                    continue
                 value = TOMBSTONE
             yield from _as_read(info, call, [record.key, None], [record.key, value])
+
+
+def _created_index(records: RecordIndex, record: RecordHistory) -> int:
+    """Return the row by which a record has certainly existed. After a deferred create, only a read can show that."""
+    if not any(call.is_deferred for call in record.creates):
+        return BEFORE_FIRST_ROW  # Clients use a record only after its create.
+    reads = (call for call in record.calls if call.verb == "read" and value_found(records, record, call) is not None)
+    return min((read.last.index for read in reads), default=END_OF_TIME)
 
 
 def _is_missed_update(record: RecordHistory, call: Call) -> bool:
@@ -215,6 +229,8 @@ def _writes_of_record(record: RecordHistory) -> Iterator[Operation]:
         if not attempts:
             continue
         deciding = min(attempts, key=lambda call: (OUTCOMES_BY_EFFECT.index(call.outcome), call.last.index))
+        if deciding.outcome == "ok" and any(call.is_deferred for call in attempts):  # A repeat may get 200 at once.
+            deciding = replace(deciding, completed=replace(deciding.last, deferred=True))
         yield from _as_write(attempts[0], deciding, _outcome_of_write(record, deciding, attempts), [record.key, value])
     if record.delete:
         yield from _as_write(record.delete, record.delete, record.delete.outcome, [record.key, TOMBSTONE])

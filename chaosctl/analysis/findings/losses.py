@@ -56,6 +56,8 @@ def losses_of(recording: Recording) -> list[Miss]:
     for write in visibility.lost:
         answers = answers_by_key[write.key]
         answers = answers[bisect_right(answers, write.ack_index, key=attrgetter("call.invoked.index")) :]
+        if write.call.is_deferred:  # Until it has taken effect, a read says nothing about when it was lost.
+            answers = [each for each in answers if write in each.missed or write.effect_index <= each.call.last.index]
         # If some node still has the write, the replicas have diverged. Only the reads at the nodes that lack the write
         # in the end can then tell when it was lost.
         if write in kept:

@@ -187,6 +187,9 @@ def _counted_anomalies(run: StoredRun) -> dict[CountedAnomaly, Damage]:
     lost, stale = overall_value(run, "lost-writes"), overall_value(run, "stale-reads")
     if lost and lost.value:
         times_ns, state = lost_write_times_ns(run), state_of_lost(run.recording, visibility_of(run.recording))
+        durability = run.verdict.checks.get(DURABILITY) if run.verdict else None
+        if durability and durability.result is Verdict.UNKNOWN:
+            state = "missing when last read"
         counted["lost-writes"] = Damage(
             int(lost.value), f"acknowledged {_noun(run)}", state, is_lower_bound=lost.is_lower_bound, times_ns=times_ns
         )

@@ -31,11 +31,11 @@ class KnownShape(msgspec.Struct, frozen=True, tag=True):
     """The preflight has shown what responses of this shape mean for this operation.
 
     It proves a "success" by reading the write back, and a "refusal" by provoking one. A response is "usual" if the
-    service has sent one like it before any fault.
+    service has sent one like it before any fault, and the same holds for a "field" of a read without a value.
     """
 
     operation: str
-    meaning: Literal["success", "refusal", "usual"]
+    meaning: Literal["success", "refusal", "usual", "field"]
     shape: str
 
 
@@ -71,3 +71,20 @@ class _Doubts(threading.local):
 
 DOUBTS = _Doubts()
 """One object for all threads. As a `threading.local`, it keeps separate doubts for each of them."""
+
+
+class _Deferral(threading.local):
+    """Notes whether the service has only accepted the write that the current thread performs."""
+
+    def __init__(self) -> None:
+        self._is_deferred = False
+
+    def note(self) -> None:
+        self._is_deferred = True
+
+    def take(self) -> bool:
+        is_deferred, self._is_deferred = self._is_deferred, False
+        return is_deferred
+
+
+DEFERRAL = _Deferral()

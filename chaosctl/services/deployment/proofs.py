@@ -13,7 +13,7 @@ from chaosctl.faults.link_faults import LinkFault
 from chaosctl.faults.node_faults import Clock
 from chaosctl.faults.partition import Partition
 from chaosctl.faults.row import FaultRow
-from chaosctl.node.messages import HTTP_STATUS
+from chaosctl.node.messages import HTTP_STATUS, UNCLEAR
 from chaosctl.runner.cluster.members import Members
 from chaosctl.runner.journaling.journal import Journal
 from chaosctl.services.adapter.premises import PRESUMED, KnownShape, Presumption, WholeBody
@@ -39,8 +39,11 @@ class Proofs:
         for doubt in presumption.doubts:
             premise = doubt.premise
             holds = self._is_whole(premise, sent_ns) if isinstance(premise, WholeBody) else self._is_known(premise)
-            if not holds:
-                return reply | {"text": doubt.why, HTTP_STATUS: doubt.status}
+            if holds:
+                continue
+            if isinstance(premise, KnownShape) and premise.meaning == "field":
+                reply[UNCLEAR] = True
+            return reply | {"text": doubt.why, HTTP_STATUS: doubt.status}
         return presumption.reply | {"in_reply_to": reply["in_reply_to"]}
 
     # Bodies without a length.
@@ -85,7 +88,7 @@ class Proofs:
             self._is_provoking = False
 
     def _is_known(self, shape: KnownShape) -> bool:
-        if shape.meaning == "usual" and not self._journal.has_begun:
+        if shape.meaning in ("usual", "field") and not self._journal.has_begun:
             self.prove(shape)
         if shape in self._proven:
             return True

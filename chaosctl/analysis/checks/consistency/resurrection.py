@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from chaosctl.analysis.checks.check import Check, Timing
 from chaosctl.analysis.checks.evidence import caller_name, key_name, operation_evidence, value_text
-from chaosctl.analysis.checks.final_reads import why_still_lagging
+from chaosctl.analysis.checks.final_reads import why_still_deferred, why_still_lagging
 from chaosctl.analysis.checks.needs import CompleteRun, Succeeded
 from chaosctl.analysis.facts.deletes import may_read_stale
 from chaosctl.analysis.facts.resurrections import Resurrection, resurrections_of
@@ -45,6 +45,8 @@ class NoResurrection(Check):
     def judge(self, recording: Recording) -> CheckResult:
         compared_count, cases, _undone = resurrections_of(recording)
         unit = _unit(recording.info)
+        if not cases and (awaited := why_still_deferred(recording, "delete", "remove")):
+            return awaited
         if not compared_count:
             return too_few_operations(recording, f"No {unit} could be compared with a later read.")
         if not cases:

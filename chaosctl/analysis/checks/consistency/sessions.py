@@ -329,9 +329,10 @@ class _SessionHistory:
         for number, call in enumerate(calls):
             if call.verb in WRITES and call.outcome != "fail":  # A read may show even a write that timed out.
                 written = self._written_pair(call)
-                self._versions[written] = None if written in self._versions else Version(call.session, number)
+                session = -1 - call.invoked.index if call.is_deferred else call.session  # It has no place in its own.
+                self._versions[written] = None if written in self._versions else Version(session, number)
 
-        accesses = [self._access_of(call) for call in calls if call.outcome == "ok"]
+        accesses = [self._access_of(call) for call in calls if call.outcome == "ok" and not call.is_deferred]
         self.sessions = list(grouped(filter(None, accesses), attrgetter("call.session")).values())
         self.ambiguous_count = accesses.count(None)
 

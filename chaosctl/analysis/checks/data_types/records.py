@@ -28,6 +28,7 @@ from chaosctl.recording.calls import Call, calls_of, successful_calls
 from chaosctl.recording.files.verdict_document import Overdue
 from chaosctl.recording.recording import Recording
 from chaosctl.support.grouping import grouped
+from chaosctl.support.units import END_OF_TIME
 
 LIST_MATCHES_READS = "list-matches-reads"
 
@@ -152,8 +153,11 @@ def _second_update(recording: Recording, record: RecordHistory, attempts: list[C
 def _reversions(record: RecordHistory, update: Call) -> Iterator[tuple[Call, Call]]:
     """Yield each read of an update's value, preceded by the last call that showed a newer value at the same node."""
     value = update.invoked.value[1]
-    newer_values = [each for each, calls in record.attempts.items() if calls[0].invoked.index > update.last.index]
     sightings = [call for call in record.calls if _shows_value(record, call)]
+    done_index = update.last.index
+    if any(call.is_deferred for call in record.attempts[value]):
+        done_index = min((call.last.index for call in sightings if call.result[1] == value), default=END_OF_TIME)
+    newer_values = [each for each, calls in record.attempts.items() if calls[0].invoked.index > done_index]
     newer_sightings = [call for call in sightings if call.result[1] in newer_values]
     for read in sightings:
         if read.verb == "read" and read.result[1] == value:
@@ -168,7 +172,7 @@ def _precedes_at_one_node(first: Call, second: Call) -> bool:
 
 def _shows_value(record: RecordHistory, call: Call) -> bool:
     """Return whether a call shows the value that the record had. A repeat may only get a stored response."""
-    if call.outcome != "ok":
+    if call.outcome != "ok" or call.is_deferred:
         return False
     if call.verb == "update":
         return call is record.attempts[call.invoked.value[1]][0]
@@ -181,7 +185,7 @@ def _has_fault_between(recording: Recording, first: Call, last: Call) -> bool:
 
 
 def _may_take_effect_between(write: Call, first: Call, last: Call) -> bool:
-    has_ended_before = write.outcome == "ok" and write.last.index < first.invoked.index
+    has_ended_before = write.outcome == "ok" and not write.is_deferred and write.last.index < first.invoked.index
     return write.outcome != "fail" and not has_ended_before and write.invoked.index < last.last.index
 
 

@@ -48,6 +48,7 @@ from chaosctl.analysis.findings.result import (
     ComparedValue,
     Damage,
     Evidence,
+    Verdict,
     most_severe,
     overdue,
     passed,
@@ -65,7 +66,7 @@ class ResponseMatchesOutcome(Check):
     For example, the check fails if a client is told that its transfer was rejected, but the money moves.
 
     If the nodes do not report their transactions, chaosctl compares the final balances with the responses that clients
-    received.
+    received. If a service has only accepted transfers, with status 202, it gets `recovery_timeout` to carry them out.
     """
 
     anomaly = Anomaly("incorrect response", is_main=False)
@@ -75,6 +76,12 @@ class ResponseMatchesOutcome(Check):
     def judge(self, recording: Recording) -> CheckResult:
         nodes_report_transactions = was_emitted(recording, "prepared")
         return _judge_commits(recording) if nodes_report_transactions else _judge_balances(recording)
+
+
+def may_transfers_be_late(recording: Recording) -> bool:
+    """Return whether the final audits disagree with the responses, and the service has deferred transfers."""
+    has_deferred = any(call.is_deferred for call in calls_of(recording, "transfer"))
+    return has_deferred and _judge_balances(recording).result is Verdict.FAIL
 
 
 # Nodes that report their transactions.

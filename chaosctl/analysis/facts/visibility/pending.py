@@ -58,7 +58,7 @@ def with_pending(recording: Recording, visibility: Visibility) -> Visibility:
         if recent and visibility.is_guess:  # A sum does not show which increments it lacks, so they may be the newest.
             recent = {write for write in candidates if write.key == read.key}
         pending |= recent & candidates
-    return replace(visibility, lost=visibility.lost - pending, pending=pending, lag_ns=lag_ns)
+    return replace(visibility, lost=visibility.lost - pending, pending=visibility.pending | pending, lag_ns=lag_ns)
 
 
 def _calm_since_ns(recording: Recording, now_ns: int) -> int:

@@ -22,6 +22,7 @@ from chaosctl.analysis.facts.visibility.accesses import (
     acknowledged_between,
     acknowledged_by_key,
 )
+from chaosctl.analysis.facts.visibility.deferred import date_effects, excuse_early_reads
 from chaosctl.recording.calls import calls_of, successful_calls
 from chaosctl.recording.recording import Recording
 from chaosctl.recording.records import BEFORE_FIRST_ROW
@@ -42,6 +43,11 @@ def compare_queue(recording: Recording) -> Visibility:
     reads = [Read(call, ONLY_KEY, [] if call.result is None else [call.result]) for call in answers]
     dequeues = _Dequeues(recording, reads)
     last_waiting = _mark_missed([read for read in reads if not read.values], writes, dequeues)
+    date_effects(writes, reads)
+    excuse_early_reads(reads)
+    for read in reads:
+        if len(read.missed) <= dequeues.unanswered_before(read.call.last.index):
+            read.missed = []
 
     never_dequeued = {write for write in writes if not dequeues.has_returned(write)}
     absent = sorted(never_dequeued.intersection(last_waiting), key=lambda write: write.ack_index)

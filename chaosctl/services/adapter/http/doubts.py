@@ -10,15 +10,19 @@ but not that of `{"error": "timed out"}`.
 import json
 import re
 from hashlib import sha256
+from http import HTTPStatus
 from urllib.parse import unquote
 
 from chaosctl.experiment.placeholders import placeholders
 from chaosctl.services.adapter.http.exchange import Exchange
 from chaosctl.services.adapter.http.json_paths import matches_at
 from chaosctl.services.adapter.http.statuses import DONE_STATUSES, FORM_REDIRECT_STATUSES
-from chaosctl.services.adapter.premises import DOUBTS, KnownShape, WholeBody
+from chaosctl.services.adapter.premises import DEFERRAL, DOUBTS, KnownShape, WholeBody
 
 REFUSAL_HINT = ". If this response means that nothing has changed, name it in `refused`"
+
+DEFERRABLE = ("create", "update", "delete", "write", "cas", "add", "remove", "enqueue", "transfer")
+"""The operations that a service may carry out after its response, because they neither read nor hold a lock."""
 
 _WORD = re.compile(r"[\w-]+")
 _DIGIT = re.compile(r"\d")
@@ -48,8 +52,13 @@ def note_form_redirect(operation: str, exchange: Exchange) -> bool:
 
 
 def note_unusual_success(operation: str, exchange: Exchange) -> None:
-    """Doubt a 2xx such as 202, unless `success` permits it. It is an acknowledgement if the service always sends it."""
+    """Doubt a 2xx such as 202, unless `success` permits it. It is an acknowledgement if the service always sends it.
+
+    Even then, a 202 says only that the write will be carried out (RFC 9110, 15.3.3).
+    """
     status = exchange.status
+    if status == HTTPStatus.ACCEPTED and operation in DEFERRABLE:
+        DEFERRAL.note()
     if status in DONE_STATUSES or not exchange.response.is_2xx or exchange.request.matchers.success:
         return
     why = f"status {status}, which the service did not send before the run. If it means success, name it in `success`"
@@ -74,9 +83,9 @@ def note_fields(operation: str, exchange: Exchange) -> None:
     declared = [item for item in exchange.request.matchers.missing if not item.lacks_answer]
     if not isinstance(exchange.document, dict) or exchange.matches(declared):
         return
-    why = f"{exchange.summary} has no value, but a new field. If it means that none exists, name it in `missing`"
+    why = f"{exchange.summary} has no value, but a new field"
     for shape in {_shape_of(name) for name in exchange.document}:
-        DOUBTS.add(KnownShape(operation, "usual", shape), why)
+        DOUBTS.add(KnownShape(operation, "field", shape), why)
 
 
 def _is_closed_json(body: bytes, document: object) -> bool:

@@ -9,7 +9,7 @@ import pytest
 from chaosctl.faults.node_faults import Crash, Pause
 from chaosctl.faults.partition import Partition
 from chaosctl.faults.row import FaultRow
-from chaosctl.node.messages import INDETERMINATE
+from chaosctl.node.messages import DEFERRED, INDETERMINATE, UNCLEAR, name_of_error_reply
 from tests.services.adapter.http.fake_http import RawHandler, create_proofs, outcome_of, reply_of, serve
 
 WRITE = {"type": "write", "key": 1, "value": 5}
@@ -60,6 +60,14 @@ def test_an_ambiguous_status_is_a_success_if_the_file_names_it(service, status):
     assert outcome_of(service.driver(write={"success": status}), WRITE) == "ok"
 
 
+def test_only_a_write_that_succeeds_with_202_is_deferred(service):
+    driver = service.driver(write={"success": [200, 202]}, read={"success": 202, "extract": ""})
+    for operation, status, is_deferred in [(WRITE, 202, True), (WRITE, 200, False), (READ, 202, False)]:
+        service.respond(status, b"5")
+        reply = reply_of(driver, operation)
+        assert (reply["type"], reply.get(DEFERRED, False)) == (f"{operation['type']}_ok", is_deferred)
+
+
 def test_a_proven_redirect_proves_no_redirect_to_another_page(service):
     driver, proofs = service.driver(), create_proofs()
 
@@ -108,7 +116,7 @@ def test_a_null_beside_a_new_field_is_no_missing_value(service):
     assert reply_of(driver, READ, proofs)["value"] is None
 
     service.respond(200, b'{"node": {"value": null}, "errors": [{"message": "timeout"}]}')
-    assert outcome_of(driver, READ, proofs) == "indeterminate"
+    assert name_of_error_reply(reply_of(driver, READ, proofs)) == UNCLEAR
 
 
 @pytest.mark.parametrize(("key", "outcome"), [("indeterminate", "indeterminate"), ("refused", "ok")])
