@@ -78,6 +78,7 @@ class Health:
         self._is_removed = is_removed
         self._is_damaged = is_damaged
         self._keys = _KeyOutcomes()
+        self._unclear_routes: set[Route] = set()
         self._successes: defaultdict[Route, Successes] = defaultdict(Successes)
         self._followers = FollowerInference(self.routes, serving)
 
@@ -108,6 +109,10 @@ class Health:
         kind = self._workload.kind_of(invocation)
         route = Route(node, kind)
         state = self.routes[route]
+        if outcome.is_unclear:
+            self._unclear_routes.add(route)
+        else:
+            self._unclear_routes.discard(route)
         state.has_served |= outcome.is_result
         state.is_used_by_workload |= not outcome.final
         self._keys.saw_outcome(route, self._workload.keys_of(invocation), outcome)
@@ -127,6 +132,10 @@ class Health:
     def has_fresh_outcome(self, route: Route) -> bool:
         """Return False if the last attempt to probe this route has brought no outcome."""
         return self.routes[route].attempts_without_outcome == 0
+
+    def is_unclear(self, route: Route) -> bool:
+        """Return whether the last outcome on this route was an unclear read, which proves no outage."""
+        return route in self._unclear_routes
 
     def unproven_routes(self) -> list[Route]:
         """Return the routes that must serve and have not shown it."""
@@ -232,8 +241,8 @@ class Health:
 
     def _count_answer(self, state: RouteState, outcome: Operation) -> None:
         state.attempts_without_outcome = 0
-        state.unanswered = None if outcome.is_result else outcome
-        if outcome.is_result:
+        state.unanswered = None if _is_answer(outcome) else outcome
+        if _is_answer(outcome):
             state.result_count += 1
         elif not self.is_probing:
             # Only the workload must get its answers in a row. On a network that always loses some messages, probes
@@ -317,7 +326,7 @@ class _KeyOutcomes:
     def saw_outcome(self, route: Route, keys: list[Key], outcome: Operation) -> None:
         for key in keys:
             self.last_failures.pop((route, key), None)  # Also after a failure, so that the key moves to the end.
-            if outcome.is_result:
+            if _is_answer(outcome):
                 self._answered_keys.add((route.kind, key))
                 self._failing_since_ns.pop((route, key), None)
             else:
@@ -329,3 +338,7 @@ class _KeyOutcomes:
         for route, key in self.last_failures:
             if (route.kind, key) in self._answered_keys and self._failing_since_ns[route, key] <= since_ns:
                 yield route, key
+
+
+def _is_answer(outcome: Operation) -> bool:
+    return outcome.is_result or outcome.is_unclear

@@ -10,6 +10,7 @@ It tells both, because neither implies the other: requests can wait out an outag
 from chaosctl.analysis.facts.drains import drains_of
 from chaosctl.analysis.facts.phases import BEFORE, FAULTS, Phases
 from chaosctl.analysis.facts.steps import recorded_steps
+from chaosctl.analysis.findings.unclear_reads import unclear_reads
 from chaosctl.analysis.metrics.degradation import DegradedPeriod, degraded_periods
 from chaosctl.analysis.metrics.demand import Slice, demand_of
 from chaosctl.analysis.metrics.outage_estimate import OutageEstimate
@@ -113,6 +114,8 @@ def _exception_for(recording: Recording) -> str:
     """Return the words that limit "none failed", if requests have failed that the metrics leave out."""
     if failures_without_fault(recording) or failures_at_startup(recording):
         return " after startup"
+    if unclear_reads(recording):
+        return " apart from empty reads with a new field"
     has_failed_probes = not all(probe.is_in_time for probe in demand_of(recording).steady_probes)
     if has_failed_probes or any(drain.has_dropped_probes for drain in drains_of(recording)):
         return " apart from chaosctl's own"
