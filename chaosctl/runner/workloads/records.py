@@ -160,6 +160,7 @@ class Records(Workload):
         self._confirmed: list[_Record] = []
 
         self._in_doubt: dict[int, Invocation] = {}  # By value: writes with `retries` whose last news is indeterminate.
+        self._live_attempts: Counter[int] = Counter()  # By value: the attempts that are not known to have failed.
         self._acknowledged_before_fault: list[Invocation] = []
         self._repeats: dict[str, deque[Invocation]] = {}  # By node: what it has yet to get again since the last fault.
         self._repeated_values: set[int] = set()  # Those whose record is read after their next response.
@@ -194,7 +195,9 @@ class Records(Workload):
 
     def _begin(self, write: Invocation) -> Invocation:
         """Note that an attempt of a write will be sent, and return it."""
-        name, _value = write.value
+        name, value = write.value
+        if write.f in self.options.retried:
+            self._live_attempts[value] += 1
         if write.f == "delete":
             self._by_name[name].is_live = False
         else:
@@ -304,6 +307,9 @@ class Records(Workload):
         if invocation.f not in self.options.retried or invocation.retries or random.random() >= TWIN_SHARE:
             return None
         return self._begin(invocation)
+
+    def is_repeated(self, invocation: Invocation) -> bool:
+        return invocation.f in self.options.retried and self._live_attempts[invocation.value[1]] > 1
 
     def saw_fault(self, *, is_start: bool) -> None:
         """Choose the writes that each node gets again. To the service, that looks as if their responses were lost."""
@@ -504,6 +510,8 @@ class Records(Workload):
         if not self._unfinished[name]:
             del self._unfinished[name]
         if outcome.type == "fail":
+            if write.f in self.options.retried:
+                self._live_attempts[value] -= 1
             if self._scripted_writes.get(value):  # Without an effect, it leaves its value free.
                 self._scripted_writes[value].pop()
             return
