@@ -180,6 +180,7 @@ class SystemDriver:
         self._value_size = instructions.value_size
         self._is_scripted = instructions.is_scripted
         self.container = AttachedContainer(node.container, node.listening, abort) if node.container else None
+        self.has_http_operations = isinstance(instructions.recipe, ProgramRecipe)
         is_from_user = isinstance(instructions.recipe, ServerRecipe) and is_user_file(instructions.recipe.kind)
         self._user_file = inspect.getfile(system_class) if is_from_user else None
         with self._classifying_errors(system_class.__init__, always_abort=True):
