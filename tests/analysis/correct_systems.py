@@ -18,7 +18,7 @@ OPERATION_COUNT = 80
 FINAL_READ_MS = 15_000
 OPENING_BALANCE = 20
 
-KEYS = (7, "7", 1, True, 1.0, "a", [1, 2])
+KEYS = (7, "7", 1, True, 1.5, "a", [1, 2])
 """Python or a conversion to text would take some of them for the same key."""
 
 

@@ -20,7 +20,7 @@ from tests.analysis.checks.record_services import Service, Simulation
 from tests.analysis.checks.recording_builder import RecordingBuilder
 from tests.analysis.correct_systems import FINAL_READ_MS, KEYS, NODES, OPERATION_COUNT, History
 
-VALUES = (1, 2, "1", True, 1.0, [1, 2], {"a": [1]})
+VALUES = (1, 2, "1", True, 1.5, [1, 2], {"a": [1]})
 """So few that clients write each of them again."""
 
 VERBS = {"register": ("read", "write", "cas", "delete"), "set": ("read", "add", "remove"), "counter": ("read", "add")}

@@ -1,9 +1,11 @@
-"""When two keys or values of a history are equal: if they are the same JSON, with the same types.
+"""When two keys or values are equal: if they are the same JSON. The checks and the preflight of a service share this.
 
-In Python, `True == 1 == 1.0`. But a store that returns one for another has changed the value, and checks must notice.
-They also need lists and objects as keys of dicts and as members of sets. `hashable` solves both:
+JSON has one type of number, so 7 and 7.0 are equal. Python compares them exactly, and never rounds a large integer.
+But it also takes True for 1, although a store that returns one for the other has changed the value. Checks also need
+lists and objects as keys of dicts and as members of sets. `hashable` solves both:
 
     hashable([1, "a"]) == (1, "a")
+    hashable(7.0) == hashable(7)
     hashable(True) != hashable(1)
     hashable("7") != hashable(7)
 """
@@ -13,26 +15,31 @@ from typing import Any
 
 import msgspec
 
-SELF_HASHING_TYPES = frozenset({int, str, type(None)})
+SELF_HASHING_TYPES = frozenset({int, float, str, type(None)})
 """Types that are their own hash key."""
 
 
 def hashable(value: Any) -> Any:
-    """Return a hash key: lists become tuples, dicts become frozensets of pairs, and bools and floats are wrapped."""
+    """Return a hash key: lists become tuples, dicts become frozensets of pairs, and bools are wrapped."""
     if type(value) in SELF_HASHING_TYPES:
         return value
     if isinstance(value, list | tuple):
         return tuple(map(hashable, value))
     if isinstance(value, dict):
         return _Pairs((hashable(key), hashable(part)) for key, part in value.items())
-    if isinstance(value, bool | float):
+    if isinstance(value, bool):
         return StrictValue(value)
     return value
 
 
+def is_same(one: object, other: object) -> bool:
+    """Return whether two values are equal."""
+    return bool(hashable(one) == hashable(other))
+
+
 def is_same_json(one: bytes, other: bytes) -> bool:
     """Return whether two JSON texts have equal values. A check keeps many values as text, which takes less memory."""
-    return one == other or hashable(msgspec.json.decode(one)) == hashable(msgspec.json.decode(other))
+    return one == other or is_same(msgspec.json.decode(one), msgspec.json.decode(other))
 
 
 def hashable_set(values: list[Any]) -> set[Hashable]:
@@ -44,26 +51,26 @@ def hashable_set(values: list[Any]) -> set[Hashable]:
 
 
 def to_json(value: Any) -> str:
-    """Return the JSON of a value. It may also be a key from `hashable`, with wrapped bools and floats in it."""
+    """Return the JSON of a value. It may also be a key from `hashable`, with wrapped bools in it."""
     return msgspec.json.encode(_with_objects(value), enc_hook=_unwrap).decode()
 
 
 class StrictValue:
-    """Wraps a value so that it equals only a wrapped value of the same type.
+    """Wraps a value so that it equals only the same wrapped value.
 
-    `hashable` wraps bools and floats. A check can also wrap None, to get a null that differs from the plain one.
+    `hashable` wraps bools. A check can also wrap None, to get a null that differs from the plain one.
     """
 
     __slots__ = ("value",)
 
-    def __init__(self, value: bool | float | None) -> None:  # noqa: FBT001 - a value, not a switch.
+    def __init__(self, value: bool | None) -> None:  # noqa: FBT001 - a value, not a switch.
         self.value = value
 
     def __eq__(self, other: object) -> bool:
-        return isinstance(other, StrictValue) and type(self.value) is type(other.value) and self.value == other.value
+        return isinstance(other, StrictValue) and self.value is other.value
 
     def __hash__(self) -> int:
-        return hash((type(self.value), self.value))
+        return hash((StrictValue, self.value))
 
     def __repr__(self) -> str:
         return repr(self.value)
