@@ -31,6 +31,9 @@ operations.write = {{ put = "/{{key}}", body = "{{value}}" }}
     [
         (START + 'leader = { get = "/", success = { status = 1 } }', 'write "1"'),
         (START + 'leader = { get = "/", success = "absent" }', "only in `missing`"),
+        (START + 'leader = { get = "/", success = "200" }', "Write 200 without quotes"),
+        (START + 'leader = { get = "/", refused = [421, "503"] }', "Write 503 without quotes"),
+        (START + 'leader = { get = "/", refused = "5xx" }', "List the statuses"),
         (START + 'leader = { get = "/", refused = {} }', "every response"),
         (START + 'leader = { get = "/", refused.contains = ["a", "b"] }', "needs one text"),
         (START + 'leader = { get = "/", indeterminate = "{nmae}" }', "unknown placeholder"),
