@@ -7,14 +7,16 @@ order of the updates does not matter, so all nodes must end with the same result
 after the load has ended and the nodes have had `settle` seconds to exchange their updates.
 """
 
+from collections.abc import Hashable, Iterator
 from functools import partial
-from itertools import count
+from itertools import count, filterfalse
 from math import ceil, sqrt
 from random import Random
 from typing import Any, ClassVar, Literal
 
 import msgspec
 
+from chaosctl.analysis.facts.values import hashable, hashable_set
 from chaosctl.recording.semantics import Semantics
 from chaosctl.runner.workloads import workload
 from chaosctl.runner.workloads.deletions import Deletions
@@ -33,6 +35,9 @@ Topology = Literal["line", "grid", "tree", "tree2", "tree3", "tree4", "total"]
 
 TREE_FANOUT = {"tree": 2, "tree2": 2, "tree3": 3, "tree4": 4}
 """The number of children of each node in a tree."""
+
+FINDS_SEEDS = "finds_seeds"
+"""Marks the read of a set that precedes its first add."""
 
 
 class EchoWorkload(Workload):
@@ -126,7 +131,7 @@ class Commutative(Workload):
     read_type: ClassVar[type] = list
 
     def __post_init__(self) -> None:
-        self._next_element = count()
+        self._next_element: Iterator[int] = count()
 
     def next(self, client: int, random: Random) -> Invocation | None:
         if random.random() < self.options.reads:
@@ -194,6 +199,9 @@ class GSet(Commutative):
 
     def __post_init__(self) -> None:
         super().__post_init__()
+        self.seeds: set[Hashable] = set()
+        """The elements that a service had before the first add. Clients skip them, and reads leave them out."""
+        self._next_element = filterfalse(self.seeds.__contains__, count())
         removes = self.options.removes
         self._deletions = Deletions(
             share_of_writes=removes / max(removes, 1 - self.options.reads) if removes else 0,
@@ -206,6 +214,18 @@ class GSet(Commutative):
         if random.random() < self.options.reads:
             return Invocation("read")
         return self._deletions.in_place_of_write(random) or Invocation("add", self.next_update(random))
+
+    def read_of_seeds(self) -> Invocation:
+        """Return a read whose elements become the `seeds`. It must precede the first add."""
+        return Invocation("read", extra={FINDS_SEEDS: True})
+
+    def outcome(self, invocation: Invocation, reply: Body) -> Outcome:
+        outcome = super().outcome(invocation, reply)
+        if FINDS_SEEDS in (invocation.extra or ()):
+            self.seeds.update(hashable_set(outcome.value))
+        if invocation.f != "read" or not self.seeds:
+            return outcome
+        return Outcome("ok", [element for element in outcome.value if hashable(element) not in self.seeds])
 
     def write_shares(self) -> dict[str, float]:
         return {"add": 1 - self.options.reads - self.options.removes, "remove": self.options.removes}

@@ -23,10 +23,10 @@ All attempts of one write have the same value, from which the adapter derives th
 """
 
 from collections import Counter, defaultdict, deque
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Hashable, Iterable, Iterator
 from dataclasses import dataclass, field
 from http import HTTPStatus
-from itertools import count, cycle, islice
+from itertools import count, cycle, filterfalse, islice
 from random import Random
 from typing import Annotated, Any, ClassVar
 
@@ -145,7 +145,9 @@ class Records(Workload):
     key_field = 0
 
     def __post_init__(self) -> None:
-        self._values = count(FIRST_VALUE)
+        self.seeds: set[Hashable] = set()
+        """The values that the service listed before the first create. Clients skip them, so the checks ignore them."""
+        self._values = filterfalse(self.seeds.__contains__, count(FIRST_VALUE))
         self._weights = {f: weight for f, weight in WRITE_WEIGHTS.items() if f in self.options.sends}
         self._records: list[_Record] = []  # The oldest first.
         self._by_name: dict[Key, _Record] = {}

@@ -16,10 +16,12 @@ from chaosctl.support.text import as_sentence
 class RecordsPreflight(WorkloadPreflight):
     """Tries each operation that the file has.
 
-    create, read               the response must have an ID, at which a read finds the value
-    list                       it must have that value, and with `next` those of many more records
-    update, read               the read must find the new value
-    create, delete, read       the file must understand how the service says "no such record"
+    list                         it must have no value from an earlier run
+    create, read                 the response must have an ID, at which a read finds the value
+    list                         it must have that value
+    update, read, list           the read must find the new value, and the list must not have it in another field
+    create, delete, read, list   the file must understand how the service says "no such record"
+    many creates, list           with `next`, it must have all their values
     """
 
     @property
@@ -27,24 +29,30 @@ class RecordsPreflight(WorkloadPreflight):
         return cast("Records", self._workload)
 
     async def run(self) -> None:
+        await self._check_old_data()
         name = await self._create_and_read()
         if "list" in self._http_requests:
-            listing = self._at_last_node(self._records.list_all())
-            await self._send_until_served(repeat(listing))
-            if not await self._wait_for(listing, lambda values: name in values):
-                await self._send(listing, must_find_value_of="create")
-            await self._try_pages(iter(self._records.create, None), listing)
+            await self._try_list(name)
         if "update" in self._http_requests:
             await self._try_update(name)
         if "delete" in self._http_requests:
             await self._try_delete()
+        if "list" in self._http_requests:  # Last, because the other steps look for their records on the first page.
+            await self._try_pages(iter(self._records.create, None), self._listing())
+
+    async def _try_list(self, name: int) -> None:
+        listing = self._listing()
+        await self._send_until_served(repeat(listing))
+        if not await self._wait_for_element(listing, name):
+            await self._send(listing, must_find_value_of="create")
 
     async def _create_and_read(self) -> int:
         """Return the name of a new record, which the node that answered last has shown."""
         row = await self._send_until_served(iter(self._records.create, None))
         assert row is not None, "the creates never run out"
         if row.type != "ok":
-            raise self._rejected(row, "No other record has that value, so correct the request.")
+            advice = f"Correct the request, unless an earlier run has left this record. {self._old_data_advice}"
+            raise self._rejected(row, advice)
         name: int = row.value[0]
         self._written_values[:] = [name]  # Another record's value would show that `extract` has found no ID.
         read = self._follow_up("read", name)
@@ -61,21 +69,41 @@ class RecordsPreflight(WorkloadPreflight):
             raise self._rejected(row, "The record exists, so correct the request.")
         # With the body of the create, which has worked, an update without an effect is a finding.
         has_proven_body = self._http_requests["update"].body == self._http_requests["create"].body
-        if not await self._wait_for_value(*row.value) and not has_proven_body:
+        _name, value = row.value
+        if await self._wait_for_value(name, value):
+            # Until now, a field that keeps the first value, such as an ID that we chose, seemed to be the value.
+            if "list" in self._http_requests and not await self._wait_for_element(self._listing(), value):
+                await self._send(self._listing(), written=[value], may_be_elsewhere=True)
+            return
+        read = self._follow_up("read", name)
+        await self._send(read, written=[value], may_be_elsewhere=True)
+        if not has_proven_body:
             raise RunError(
-                f"{self._table_path}.operations.update: it succeeded with the value {row.value[1]}, but no read found "
-                "that value. Correct its path or `body`."
+                f"{self._table_path}.operations.update: it succeeded with the value {value}, but no read found that "
+                f"value: {await self._quote(read, 'update')}. Correct its path or `body`."
             )
 
     async def _try_delete(self) -> None:
+        has_list = "list" in self._http_requests
+
         async def new_delete() -> Invocation:
-            return self._at_last_node(self._records.delete(await self._create_and_read()))
+            name = await self._create_and_read()
+            delete = self._at_last_node(self._records.delete(name))
+            if has_list:  # The adapter notes how the record looks in it.
+                await self._send(self._listing())
+            return delete
 
         await self._try_deletes(new_delete)
+        [name] = self._written_values
+        if has_list and not await self._wait_for_element(self._listing(), name, is_present=False):
+            await self._send(self._listing(), is_deleted=True)
 
     async def _shows_effect(self, change: Invocation) -> bool:
         """Trust the redirect of a create, because only then do we get its ID. The read of the next one must find it."""
         return change.f == "create" or await super()._shows_effect(change)
+
+    def _listing(self) -> Invocation:
+        return self._at_last_node(self._records.list_all())
 
     def _at_last_node(self, invocation: Invocation) -> Invocation:
         return replace(invocation, node=self._last_node)

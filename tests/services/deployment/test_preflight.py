@@ -26,15 +26,20 @@ operations.add = {{ post = "/", body = "{{{argument}}}" }}
 
 
 @pytest.mark.parametrize(
-    ("workload", "argument", "shape"), [("g-counter", "delta", "a number"), ("g-set", "element", "a list")]
+    ("workload", "argument", "shape"), [("g-counter", "delta", "a whole number"), ("g-set", "element", "a list")]
 )
 def test_a_read_must_return_what_its_workload_reads(workload, argument, shape):
     plan = plan_of(EXPERIMENT.format(workload=workload, argument=argument))
     expectations = {}
+    added = []
 
     async def answer(invocation):
         expectations[invocation.f] = invocation.extra["preflight"]
-        return Operation(index=0, time=0, process=0, type="ok", f=invocation.f, value=[0])
+        if invocation.f == "add":
+            added.append(invocation.value)
+        state = list(added) if workload == "g-set" else sum(added)
+        value = state if invocation.f == "read" else invocation.value
+        return Operation(index=0, time=0, process=0, type="ok", f=invocation.f, value=value)
 
     async def run_preflight():
         await WorkloadPreflight(
@@ -50,10 +55,14 @@ def run_preflight_with(answer):
     """Try a counter on three nodes, of which the runner asks each in turn. Return the seconds that it took."""
     plan = plan_of(EXPERIMENT.format(workload="g-counter", argument="delta"))
     nodes = cycle(plan.workload.nodes)
+    added = []
 
     async def complete(invocation):
         node = invocation.node or next(nodes)
-        return Operation(index=0, time=0, process=0, f=invocation.f, node=node, **answer(node))
+        outcome = answer(node)
+        if invocation.f == "add" and outcome["type"] == "ok":
+            added.append(invocation.value)
+        return Operation(index=0, time=0, process=0, f=invocation.f, node=node, value=sum(added), **outcome)
 
     async def run_preflight():
         await WorkloadPreflight(

@@ -10,8 +10,8 @@ A *matcher* is a TOML value:
     [503, { code = "busy" }]          any of these
     "absent"                          a success that has nothing at `extract`
 
-Values are compared as text. Many bodies have a field "status", so only a number means the status of HTTP:
-`{ status = "ok" }` and `{ status = "0" }` look into the body.
+Values are compared as text, and whole numbers by their value. Many bodies have a field "status", so only a number means
+the status of HTTP: `{ status = "ok" }` and `{ status = "0" }` look into the body.
 
 If a JSONPath has several matches, all must fit. For `indeterminate`, one is enough, because it leaves a doubt.
 """
@@ -21,6 +21,7 @@ from typing import Any, NamedTuple
 
 from chaosctl.experiment.placeholders import PlaceholderValues, as_text, fill
 from chaosctl.services.adapter.http.json_paths import matches_at, value_at
+from chaosctl.services.adapter.http.numbers import is_same_value
 
 MATCHER_KEYS = ("success", "missing", "refused", "indeterminate")
 
@@ -55,7 +56,7 @@ class Condition(NamedTuple):
     def _fits(self, actual: object, expected: str) -> bool:
         if self.is_part:
             return actual is not None and expected in as_text(actual)
-        return expected == as_text(actual)
+        return is_same_value(expected, as_text(actual))
 
 
 class Alternative(NamedTuple):

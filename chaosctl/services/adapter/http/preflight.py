@@ -9,25 +9,26 @@ The runner sends an `Expectation` along with the operation. Only the adapter see
 a better JSON path.
 """
 
-import json
-from http import HTTPStatus
 from typing import Any, Literal, NamedTuple
 
 import msgspec
 
+from chaosctl.analysis.facts.values import hashable_set
 from chaosctl.services.adapter.http.exchange import Exchange, RequestMismatch
-from chaosctl.services.adapter.http.json_paths import ABSENT, leaves_of, suggest_path
+from chaosctl.services.adapter.http.json_paths import ABSENT, suggest_path
+from chaosctl.services.adapter.http.numbers import with_integers
+from chaosctl.services.adapter.http.statuses import NO_SUCH_RESOURCE_STATUSES
 from chaosctl.services.adapter.padding import value_named_by
 from chaosctl.support.text import as_sentence
 
-Shape = Literal["a number", "a list", "a table of numbers"]
+Shape = Literal["a whole number", "a list", "a table of whole numbers"]
 """The kinds of value that operations return, in the words of the error message."""
 
 
 class Expectation(msgspec.Struct, frozen=True):
     """What the preflight expects an operation to return.
 
-    For example, it writes 5 and then reads with `Expectation("a number", written=[5], after="write")`.
+    For example, it writes 5 and then reads with `Expectation("a whole number", written=[5], after="write")`.
     """
 
     shape: Shape
@@ -39,6 +40,12 @@ class Expectation(msgspec.Struct, frozen=True):
     """Whether so many values were written that a list which lacks some of them must have a next page."""
     is_deleted: bool = False
     """Whether the key was deleted, and its reads have had time to show that."""
+    is_unwritten: bool = False
+    """Whether no client has written the key."""
+    may_be_elsewhere: bool = False
+    """Whether a result without the written value is an error only if the response has that value at another path."""
+    is_padded: bool = False
+    """Whether the service has got each value as a long text (`../padding.py`)."""
 
     @property
     def may_be_missing(self) -> bool:
@@ -46,31 +53,36 @@ class Expectation(msgspec.Struct, frozen=True):
         return not self.after
 
     def __str__(self) -> str:
+        if self.is_unwritten:
+            return "no value"
         if not self.written:
             return self.shape
         value = f"the written value {self.written[-1]}"
         return f"a list with {value}" if self.shape == "a list" else value
 
     def fits(self, value: object) -> bool:
-        """Return whether a value is as expected."""
-        if self.written:
-            if self.shape == "a list":
-                return isinstance(value, list) and any(_is_number(item) and item in self.written for item in value)
-            if isinstance(value, str) and value_named_by(value) in self.written:
-                return True  # If its padding is damaged, the file is still right, and the checks blame the service.
-            return not isinstance(value, bool) and value in self.written  # In Python, True equals 1.
+        """Return whether a value is as expected, by the equality of the checks."""
+        value = with_integers(value)
+        if self.is_padded:  # If only the padding is damaged, the file is still right, and the checks blame the service.
+            value = value_named_by(value) if isinstance(value, str) else None
         match self.shape:
-            case "a number":
-                return _is_number(value)
+            case "a whole number":
+                return self._has_written([value]) if self.written else _is_whole_number(value)
             case "a list":
-                return isinstance(value, list)
-            case "a table of numbers":
-                return isinstance(value, dict) and all(map(_is_number, value.values()))
+                return isinstance(value, list) and (not self.written or self._has_written(value))
+            case "a table of whole numbers":
+                return isinstance(value, dict) and all(map(_is_whole_number, value.values()))
+
+    def _has_written(self, values: list[object]) -> bool:
+        return not hashable_set(self.written).isdisjoint(hashable_set(values))
 
     def check(self, value: object, exchange: Exchange) -> None:
         """Raise RequestMismatch unless the value of an exchange fits. None means that the service has no value."""
-        is_missing = value is None or (value == [] and self.shape == "a list")
+        # A list that lags may still be empty, or have only seeded rows.
+        is_missing = value is None or (isinstance(value, list) and self.shape == "a list")
         if self.fits(value) or (is_missing and self.may_be_missing):
+            return
+        if self.may_be_elsewhere:  # `PreflightExchanges` decides.
             return
         path = exchange.request.extract
         place = f'at "{path}"' if path else "as the whole response"
@@ -97,38 +109,18 @@ class PreflightOrder(NamedTuple):
     """None if the operation returns no value."""
     must_succeed: bool
     """Whether the service has no reason to refuse, as for a cas from the current value."""
+    quoted: list[str]
+    """If not empty, send nothing, and reject the operation with the latest exchanges of these operations."""
 
     @classmethod
     def of(cls, body: dict[str, Any]) -> "PreflightOrder":
         expected = msgspec.convert(body["preflight"], Expectation) if body["preflight"] else None
-        return cls(expected, must_succeed=bool(body.get("is_valid")))
+        return cls(expected, must_succeed=bool(body.get("is_valid")), quoted=body.get("quoted", []))
 
 
 def is_preflight(body: dict[str, Any]) -> bool:
     """Return whether the body of a client's message has a `PreflightOrder`."""
     return "preflight" in body
-
-
-def check_soft_delete(before: Exchange, after: Exchange) -> None:
-    """Raise RequestMismatch if the read of a deleted key has a value, and a field that may mark it as deleted.
-
-    `before` is a read from before the delete. If nothing marks the value, the file is right and the checks will fail.
-    """
-    old_values = leaves_of(before.document)
-    for path, value in leaves_of(after.document).items():
-        old_value = old_values.get(path)
-        is_other_word = _is_word(old_value) and _is_word(value) and old_value != value
-        if is_other_word or (value and not old_value):
-            # A time or a number differs for each key, and the empty text matches all but null.
-            is_constant = value is True or _is_word(value)
-            matcher = json.dumps(value) if is_constant else '{ contains = "" }'
-            item = f"{{ {path if path.isidentifier() else json.dumps(path)} = {matcher} }}"
-            hint = f" If this response means that no value exists, add {item} to `missing`."
-            raise RequestMismatch(f"{after.summary} still has a value after its delete.", hint=hint)
-
-
-def _is_word(value: object) -> bool:
-    return isinstance(value, str) and value.replace("_", "").isalpha()
 
 
 def with_advice(mismatch: RequestMismatch, operation: str, expected: Expectation | None) -> str:
@@ -139,12 +131,14 @@ def with_advice(mismatch: RequestMismatch, operation: str, expected: Expectation
         return f"{error} {advice}" if expected and (expected.after or mismatch.status) else error
     if expected and expected.after and not mismatch.hint:
         return f"{error} Correct the path of `{operation}` or `{expected.after}`."
-    if mismatch.status == HTTPStatus.NOT_FOUND and operation in ("read", "dequeue"):
-        return f"{error} If no value exists yet, set missing = 404."
+    if mismatch.status in NO_SUCH_RESOURCE_STATUSES and operation in ("read", "dequeue"):
+        return f"{error} If this means that no value exists, set missing = {mismatch.status}."
+    if expected and expected.is_unwritten and not mismatch.hint:
+        return f"{error} No client has written that key. If this response means so, name it in `missing`."
     if expected and expected.written and not mismatch.hint:
         return f"{error} No fault was injected yet. Make `{operation}` in your file return what was written."
     return error
 
 
-def _is_number(value: object) -> bool:
-    return type(value) in (int, float)  # `isinstance` would accept a bool.
+def _is_whole_number(value: object) -> bool:
+    return type(value) is int  # `isinstance` would accept a bool.

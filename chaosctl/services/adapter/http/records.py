@@ -50,7 +50,7 @@ class RecordOperations(StandardOperations):
         if "value" in operation:
             value = operation["value"] + self._offset
             # Every node's adapter derives the same `{id}`, so all attempts of a write share it.
-            digest = blake2b(str(value).encode(), digest_size=16).digest()
+            digest = blake2b(f"{self.options.run_id} {value}".encode(), digest_size=16).digest()
             values |= {"value": value, "id": str(UUID(bytes=digest, version=4))}
         return values
 
@@ -65,7 +65,12 @@ class RecordOperations(StandardOperations):
             return result
         if operation["type"] == "list" and isinstance(result, list):
             return [value - self._offset for value in result if self._is_of_this_run(value)]
-        return result - self._offset if isinstance(result, int) and self._is_of_this_run(result) else result
+        if not isinstance(result, int) or isinstance(result, bool):
+            return result
+        if self._is_of_this_run(result):
+            return result - self._offset
+        # We never sent a number without the offset, but the checks would take it for a value of a client.
+        return str(result) if 0 <= result < VALUES_PER_RUN else result
 
     def _is_of_this_run(self, value: object) -> bool:
         return type(value) is int and 0 <= value - self._offset < VALUES_PER_RUN

@@ -73,10 +73,9 @@ def test_matches_are_one_value_only_if_they_are_equal(versions, value):
 @pytest.mark.parametrize(
     "body",
     [
-        b'{"a": 1, "b": [0.1, -0.0, 1e2, null, true], "a": 2}',
+        b'{"a": 1, "b": [0.1, -15e-1, null, true], "a": 2}',
         b"123456789012345678901234567890",
         b"-9223372036854775809",
-        b"[NaN, -Infinity, 1e999]",
         b'"\\ud800"',
         '\ufeff{"a": 1}'.encode(),
         '{"a": 1}'.encode("utf-16"),
