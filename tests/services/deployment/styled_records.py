@@ -7,6 +7,7 @@ It appends each change to a log before it responds, so it survives a crash of it
     accepted    each write gets a 202
     soft        a deleted record is still returned, with "deleted": true
     strict      a repeated request gets a 422, and no copy of the first response
+    repeats     a proxy sends every second delete twice, beginning with the first
     pages       a list has seven records on each page, with a cursor, a URL, and the header Link
     lags        a list shows the records as they were three seconds ago
 
@@ -33,6 +34,7 @@ class Store:
         self.words = words
         self.records = {}
         self.ids_by_key = {}
+        self.delete_count = 0
         self.index = []  # Each change, with the time from which a list shows it.
         for line in log.read_text().splitlines() if log.exists() else ():
             change = json.loads(line)
@@ -62,6 +64,10 @@ class Store:
             return (422, {}, {}) if "strict" in self.words else self.done(method, self.ids_by_key[key])
         if method == "POST":
             return self.write(method, name or str(len(self.records) + 1), body, key)
+        if method == "DELETE" and "repeats" in self.words:
+            self.delete_count += 1
+            if self.delete_count % 2:
+                self.serve_record(method, name, body, key)
         return self.serve_record(method, name, body, key)
 
     def serve_record(self, method, name, body, key):

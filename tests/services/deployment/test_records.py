@@ -61,7 +61,7 @@ def _short_waits(monkeypatch):
 @pytest.mark.parametrize(
     ("words", "changes"),
     [
-        ("soft strict pages", SOFT | RETRIED_UPDATE | paged('next = "cursor", next_parameter = "after"')),
+        ("soft strict pages repeats", SOFT | RETRIED_UPDATE | paged('next = "cursor", next_parameter = "after"')),
         ("form pages", FROM_HEADER | paged('next = "header:Link"')),
         ("accepted digits", ID_IN_BODY),
         ("pages", CHOSEN_BY_CLIENT | paged('next = "url"')),
@@ -117,7 +117,7 @@ SET = {
 
 @pytest.mark.conformance
 @pytest.mark.parametrize("operations", [STORE, SET], ids=["store", "set"])
-@pytest.mark.parametrize(("words", "result"), [("soft form", "pass"), ("forgets-deletes", "fail")])
+@pytest.mark.parametrize(("words", "result"), [("soft form", "pass"), ("repeats", "pass"), ("forgets-deletes", "fail")])
 def test_a_store_or_set_must_keep_its_deletes(on_processes, operations, words, result):
     verdict = on_processes(experiment(words, {}, operations=operations)).finished.verdict
     assert ends_as(verdict, result)
