@@ -354,3 +354,18 @@ def test_runs_side_by_side_share_only_the_image_and_a_later_one_builds_anew():
             run.wait()
             assert [bool(docker("images", "--quiet", each["Config"]["Image"])) for each in programs()] == [True] * count
     wait_until(lambda: not things_of_chaosctl())
+
+
+@pytest.mark.conformance
+@pytest.mark.parametrize(("image", "verdict"), [("minio", "pass"), ("python:3.11", "fail")])
+def test_a_crash_empties_the_tmpfs_of_a_program_but_not_that_of_a_store(image, verdict):
+    docker("tag", "python:3.11", "minio")  # chaosctl knows a store by its image.
+    try:
+        write_one_program(build=None, image=image, volumes=None, tmpfs=["/tmp:size=8m"])  # noqa: S108 - in the container.
+        crash = '[{ kind = "crash", target = "api", at = "1s", restart_after = "100ms" }]'
+        Path("chaos.toml").write_text(ONE_PROGRAM.replace('"10m"', '"4s"').replace("faults = []", f"faults = {crash}"))
+        before = things_of_chaosctl()
+        assert verdict_of("chaos.toml")["verdict"] == verdict
+        assert things_of_chaosctl() <= before
+    finally:
+        docker("rmi", "minio")
