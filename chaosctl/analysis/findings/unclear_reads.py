@@ -7,13 +7,14 @@ without it, unless they are unclear too.
 
 from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.facts.values import hashable
-from chaosctl.analysis.findings.advice import error_text
+from chaosctl.analysis.findings.advice import MAX_ERROR_CHARS
 from chaosctl.analysis.findings.inconclusive_reason import CoverageGap
 from chaosctl.analysis.findings.result import Advice
+from chaosctl.node.messages import UNCLEAR
 from chaosctl.recording.calls import Call, calls_of
 from chaosctl.recording.recording import Recording
 
-ADVICE = Advice("Name that response in `missing` if it means that no value exists, and otherwise in `indeterminate`.")
+ADVICE = Advice("Name it in `missing`, or in `indeterminate` if it is an error.")
 
 
 def unclear_reads(recording: Recording) -> list[Call]:
@@ -36,7 +37,6 @@ def why_thresholds_are_unclear(recording: Recording) -> CoverageGap | None:
 
 
 def _gap(calls: list[Call], noun: str) -> CoverageGap:
-    reason = f"{count_text(len(calls), noun)} returned no value, but a new field, which may also report an error."
-    return CoverageGap(
-        "unclear-reads", reason, ADVICE, f"The first was {error_text(calls[0])}.", depends_on_timing=False
-    )
+    reason = f"{count_text(len(calls), noun)} returned no value, but a new field."
+    response = calls[0].last.error_description.removeprefix(f"{UNCLEAR}: ")[:MAX_ERROR_CHARS]
+    return CoverageGap("unclear-reads", reason, ADVICE, f"The first was {response}.", depends_on_timing=False)

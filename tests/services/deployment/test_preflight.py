@@ -43,7 +43,7 @@ def test_a_read_must_return_what_its_workload_reads(workload, argument, shape):
 
     async def run_preflight():
         await WorkloadPreflight(
-            plan.experiment.system, plan.workload, Mock(complete=answer), create_proofs(), Random(1)
+            plan.experiment.system, plan.workload, Mock(complete=answer), create_proofs(), Random(1), 30
         ).run()
 
     trio.run(run_preflight)
@@ -66,7 +66,7 @@ def run_preflight_with(answer):
 
     async def run_preflight():
         await WorkloadPreflight(
-            plan.experiment.system, plan.workload, Mock(complete=complete), create_proofs(), Random(1)
+            plan.experiment.system, plan.workload, Mock(complete=complete), create_proofs(), Random(1), 30
         ).run()
         return trio.current_time()
 
@@ -83,3 +83,23 @@ def test_a_status_that_a_follower_may_send_comes_with_the_key_for_it(status, is_
     with pytest.raises(RunError) as raised:
         run_preflight_with(lambda _node: {"type": "fail", "error": ["not-supported", "No."], "status": status})
     assert (f"refused = [{status}]" in str(raised.value)) == is_named
+
+
+def test_a_write_with_status_202_gets_the_recovery_timeout_to_show():
+    plan = plan_of(EXPERIMENT.format(workload="g-set", argument="element"))
+    due_times = {}
+
+    async def complete(invocation):
+        if invocation.f == "add":
+            due_times[invocation.value] = trio.current_time() + 20
+            return Operation(index=0, time=0, process=0, type="ok", f="add", value=invocation.value, deferred=True)
+        elements = [element for element, due in due_times.items() if due <= trio.current_time()]
+        return Operation(index=0, time=0, process=0, type="ok", f="read", value=elements)
+
+    async def run_preflight():
+        await WorkloadPreflight(
+            plan.experiment.system, plan.workload, Mock(complete=complete), create_proofs(), Random(1), 30
+        ).run()
+        return trio.current_time()
+
+    assert 20 <= trio.run(run_preflight, clock=MockClock(autojump_threshold=0)) < 21

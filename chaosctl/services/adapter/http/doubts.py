@@ -83,9 +83,8 @@ def note_fields(operation: str, exchange: Exchange) -> None:
     declared = [item for item in exchange.request.matchers.missing if not item.lacks_answer]
     if not isinstance(exchange.document, dict) or exchange.matches(declared):
         return
-    why = f"{exchange.summary} has no value, but a new field"
     for shape in {_shape_of(name) for name in exchange.document}:
-        DOUBTS.add(KnownShape(operation, "field", shape), why)
+        DOUBTS.add(KnownShape(operation, "field", shape), exchange.summary)
 
 
 def _is_closed_json(body: bytes, document: object) -> bool:
