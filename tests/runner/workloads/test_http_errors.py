@@ -67,5 +67,6 @@ def test_a_rejected_repeat_is_no_failure(simulate):
 def test_a_400_for_every_attempt_counts(simulate):
     run = simulate(NOTES, overrides=[REPEATED, "system.options.creates_until=1", "recovery_timeout=1s"])
     calls = workload_calls(run.finished.recording)
-    assert run.metric("availability") == pytest.approx(sum(call.outcome == "ok" for call in calls) / len(calls))
-    assert run.metric("availability") < 0.6
+    created = {call.invoked.value[0] for call in calls_of(run.finished.recording, "create") if call.outcome == "ok"}
+    assert 0 < len(created) < len(calls)
+    assert run.metric("availability") == pytest.approx(len(created) / len(calls))
