@@ -20,9 +20,9 @@ from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.facts.damaged_files import damaged_nodes
 from chaosctl.analysis.facts.visibility import visibility_of
 from chaosctl.analysis.facts.visibility.accesses import missed_by_final_reads
-from chaosctl.analysis.facts.visibility.pages import PAGE_ADVICE
 from chaosctl.analysis.facts.visibility.unread import held_by_unread_nodes
 from chaosctl.analysis.findings.advice import still_settling, too_few_final_reads
+from chaosctl.analysis.findings.pages import only_first_page
 from chaosctl.analysis.findings.result import CheckResult, passed, untested
 from chaosctl.recording.calls import Call, calls_of
 from chaosctl.recording.files.verdict_document import Overdue
@@ -109,10 +109,11 @@ def why_still_deferred(recording: Recording, *verbs: str) -> CheckResult | None:
 
 
 def why_paged(recording: Recording) -> CheckResult | None:
-    """Return an unknown result if the reads of a set may be only its first page."""
-    if size := visibility_of(recording).page_size:
-        why = f"The reads may be only a first page, because they stop growing at {count_text(size, 'element')}."
-        return untested(why).with_advice(PAGE_ADVICE)
+    """Return an unknown result if all that the final reads of a set lack may be on other pages."""
+    visibility = visibility_of(recording)
+    if visibility.beyond_page and not visibility.missing_at_end:
+        lacking = count_text(len(visibility.beyond_page), "element")
+        return only_first_page(recording, f"The final reads lack {lacking}, but may be only a first page.")
     return None
 
 

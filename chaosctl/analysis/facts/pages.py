@@ -121,5 +121,5 @@ def _is_between(place: Span | None, start: Any, end: Any) -> bool:
 
 
 def _last_chance(write: Call) -> int:
-    """Return the row by which a write has taken effect. Without an acknowledgement, there is none."""
-    return write.last.index if write.outcome == "ok" else END_OF_TIME
+    """Return the row by which a write has taken effect. An indeterminate or deferred one has none."""
+    return write.last.index if write.outcome == "ok" and not write.is_deferred else END_OF_TIME

@@ -34,6 +34,7 @@ from chaosctl.analysis.facts.visibility.reported_losses import OlderWinner, disp
 from chaosctl.analysis.findings.blame import damage_seen_ns, with_blamed_fault
 from chaosctl.analysis.findings.liveness import decide_overdue
 from chaosctl.analysis.findings.losses import faults_between, losses_of
+from chaosctl.analysis.findings.pages import only_first_page
 from chaosctl.analysis.findings.result import CheckResult, Evidence, Rank, Verdict, untested
 from chaosctl.analysis.metrics.consistency import lost_writes
 from chaosctl.analysis.verdict.checking import judge_check
@@ -66,6 +67,11 @@ def apply_accepted_losses(recording: Recording, checks: dict[str, CheckResult], 
             _waive(recording, judged, "violated only on keys with lost writes")
             del judged.waived[DURABILITY]
             judged.checks[DURABILITY] = _in_doubt(checks[DURABILITY], allowed_stops[0][0], recording)
+
+    if DURABILITY in judged.waived and visibility_of(recording).beyond_page:
+        del judged.waived[DURABILITY]
+        why = "The final reads lack more than the accepted loss, but may be only a first page."
+        judged.checks[DURABILITY] = only_first_page(recording, why)
 
     # Without keys, we cannot set the lost data apart, so any later violation may follow from it.
     if not has_independent_keys(recording.info):

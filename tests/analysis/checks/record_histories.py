@@ -21,10 +21,8 @@ FINAL_READS_MS = END_MS + 5000
 
 def records_run(text: str, *, nodes: int = 1, options: dict | None = None, **info_fields) -> RecordingBuilder:
     """Return the run of a service. `options` are those of the workload."""
-    info_fields = {"subject_kind": "service", "semantics": RECORDS} | info_fields
-    run = RecordingBuilder(
-        nodes=nodes, workload="records", workload_options={"follows_pages": False} | (options or {}), **info_fields
-    )
+    info_fields = {"subject_kind": "service", "semantics": RECORDS, "paging": "none"} | info_fields
+    run = RecordingBuilder(nodes=nodes, workload="records", workload_options=options or {}, **info_fields)
     offset_ms = 0
     for number, clause in enumerate(text.split(";")):
         f, *words = clause.split()

@@ -113,10 +113,11 @@ class Simulation:
             "update_retries": 2 * ("update" in service.retried),
             "update_refuses_deleted": promises_to_refuse,
             "races_deletes": promises_to_refuse,
-            "follows_pages": True,
         }
         self.workload = Records(RecordsOptions(**options), ("n1",), {})
-        self.history = RecordingBuilder(nodes=1, subject_kind="service", workload="records", workload_options=options)
+        self.history = RecordingBuilder(
+            nodes=1, subject_kind="service", paging="none", workload="records", workload_options=options
+        )
         self._now_ms = 0.0
         self._queue: list[tuple[float, int, Callable[[], object]]] = []
         self._order = count()

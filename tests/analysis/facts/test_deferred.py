@@ -67,7 +67,9 @@ def test_a_service_that_drops_its_queue_fails_for_only_those_writes(workload, pr
 
 
 def store(workload="key-value", events=""):
-    return RecordingBuilder(events, nodes=2, subject_kind="service", workload=workload, recovery_timeout_ns=1000 * MS)
+    return RecordingBuilder(
+        events, nodes=2, subject_kind="service", paging="none", workload=workload, recovery_timeout_ns=1000 * MS
+    )
 
 
 def read_finally(run, at_ms, value, nodes=("n1", "n2"), outcome="ok"):

@@ -13,7 +13,9 @@ STEP_MS = 200
 
 
 def service(workload):
-    return RecordingBuilder(nodes=1, subject_kind="service", workload=workload, recovery_timeout_ns=30 * NS_PER_S)
+    return RecordingBuilder(
+        nodes=1, subject_kind="service", paging="none", workload=workload, recovery_timeout_ns=30 * NS_PER_S
+    )
 
 
 def lagging_run(workload, lag_ms, final_reads_ms, dropped=()):

@@ -14,17 +14,15 @@ from chaosctl.analysis.checks.check import Check, Timing
 from chaosctl.analysis.checks.evidence import caller_name, count_text, key_name, operation_evidence, value_text
 from chaosctl.analysis.checks.needs import CompleteRun, Sent
 from chaosctl.analysis.facts.deletes import may_read_stale
+from chaosctl.analysis.facts.pages import Item, Span, may_have_unread_pages, skipped_items
 from chaosctl.analysis.facts.phases import Phases
 from chaosctl.analysis.facts.records import RecordHistory, RecordIndex, id_in, records_of
 from chaosctl.analysis.facts.reused_ids import unjudged_records
 from chaosctl.analysis.facts.tombstones import value_found
-from chaosctl.analysis.facts.visibility.pages import (
-    PAGE_ADVICE,
-    may_have_unread_pages,
-)
 from chaosctl.analysis.findings.advice import too_few_final_reads, too_few_operations
-from chaosctl.analysis.findings.result import Anomaly, CheckResult, Damage, Evidence, Rank, passed, untested, violated
-from chaosctl.recording.calls import Call, calls_of, successful_calls
+from chaosctl.analysis.findings.pages import only_first_page
+from chaosctl.analysis.findings.result import Anomaly, CheckResult, Damage, Evidence, Rank, passed, violated
+from chaosctl.recording.calls import Call, successful_calls
 from chaosctl.recording.files.verdict_document import Overdue
 from chaosctl.recording.recording import Recording
 from chaosctl.support.grouping import grouped
@@ -211,8 +209,9 @@ class ListMatchesReads(Check):
     Clients list only at the end, because pages may skip and repeat records while they change. An index may lag, so they
     repeat a wrong list for up to `recovery_timeout`.
 
-    If the file has no `next`, a list that only lacks records may be a first page. Clients then create more records and
-    list again, because a full page cannot grow. The check fails if the list grows, and is unknown otherwise.
+    Unless the file has `next = false`, or its `next` has led to a second page, a list that lacks records may be only a
+    first page, and the result is unknown. It still fails if it is in the order of creation, and skips a record between
+    two that it shows.
     """
 
     anomaly = Anomaly("wrong list", is_main=False)
@@ -226,12 +225,11 @@ class ListMatchesReads(Check):
             return too_few_final_reads(recording, "No final list could be compared with a final read.")
 
         wrong = [each for each in comparisons if each.mismatches]
-        if proven := [each for each in wrong if not _may_be_page(recording, each)]:
+        if proven := _unexplained_by_pages(recording, comparisons):
             return _report_list(max(proven, key=lambda each: len(each.mismatches)))
         if wrong:
-            size, lacking = len(wrong[0].call.result), len(wrong[0].mismatches)
-            why = f"The list may be only a first page, with {size} of {size + lacking} records."
-            return untested(why).with_advice(PAGE_ADVICE)
+            lacking = count_text(len(wrong[0].mismatches), "record")
+            return only_first_page(recording, f"The final list lacks {lacking}, but may be only a first page.")
         compared = max(len(each.reads) for each in comparisons)
         return passed(f"The final list agrees with the reads of {count_text(compared, 'record')}.", records=compared)
 
@@ -240,12 +238,6 @@ def may_list_be_late(recording: Recording) -> bool:
     """Return whether a list disagrees with the reads, and more time could correct all that do."""
     wrong = [each for each in _final_comparisons(recording) if each.mismatches]
     return bool(wrong) and all(map(_may_be_late, wrong))
-
-
-def may_list_be_page(recording: Recording) -> bool:
-    """Return whether a list disagrees with the reads, and all that do may be first pages."""
-    wrong = [each for each in _final_comparisons(recording) if each.mismatches]
-    return bool(wrong) and all(_may_be_page(recording, each) for each in wrong)
 
 
 class _Kind(Enum):
@@ -272,18 +264,9 @@ class _Comparison(NamedTuple):
 
 
 def _final_comparisons(recording: Recording) -> list[_Comparison]:
-    """Compare the last list of each node. If that may be a page, take the one that clients have tried to lengthen."""
-    lists = successful_calls(recording, "list", final=True)
-    last_create_index = max((call.invoked.index for call in calls_of(recording, "create")), default=0)
-    before_last_create = {call.node: call for call in lists if call.last.index < last_create_index}
-    comparisons = []
-    for node, call in {call.node: call for call in lists}.items():
-        comparison = _compare(recording, call)
-        if node in before_last_create and comparison.mismatches and _may_be_page(recording, comparison):
-            earlier = _compare(recording, before_last_create[node])
-            comparison = earlier if earlier.mismatches else comparison
-        comparisons.append(comparison)
-    return comparisons
+    """Compare the last list of each node."""
+    last_lists = {call.node: call for call in successful_calls(recording, "list", final=True)}
+    return [_compare(recording, call) for call in last_lists.values()]
 
 
 def _compare(recording: Recording, call: Call) -> _Comparison:
@@ -347,12 +330,27 @@ def _may_be_late(comparison: _Comparison) -> bool:
     return all(each.kind is not _Kind.REPEATED for each in comparison.mismatches)
 
 
-def _may_be_page(recording: Recording, comparison: _Comparison) -> bool:
-    """Return whether a list only lacks records, and may be a full page, because no other list is longer."""
-    if not may_have_unread_pages(recording) or any(each.kind is not _Kind.LACKING for each in comparison.mismatches):
-        return False
-    longest = max(len(call.result) for call in successful_calls(recording, "list", final=True))
-    return 0 < len(comparison.call.result) == longest
+def _unexplained_by_pages(recording: Recording, comparisons: list[_Comparison]) -> list[_Comparison]:
+    """Return the lists that are wrong even as first pages, without the records that may be on other pages."""
+    fits_on_one_page = any(each.reads and not each.mismatches for each in comparisons)
+    if may_have_unread_pages(recording) and not fits_on_one_page:
+        comparisons = [_as_first_page(records_of(recording), each) for each in comparisons]
+    return [each for each in comparisons if each.mismatches]
+
+
+def _as_first_page(records: RecordIndex, comparison: _Comparison) -> _Comparison:
+    shown = [_item(record, value) for value in comparison.call.result if (record := records.owner_of(value))]
+    lacking = {each: _item(each.record, each.value) for each in comparison.mismatches if each.kind is _Kind.LACKING}
+    skipped = skipped_items(shown, lacking.values())
+    mismatches = [each for each in comparison.mismatches if each not in lacking or lacking[each] in skipped]
+    return comparison._replace(mismatches=mismatches)
+
+
+def _item(record: RecordHistory, value: object) -> Item:
+    """Return what decides the place of a record in a list. A client has written this value to it."""
+    assert isinstance(value, int), "clients write only numbers"
+    record_id = next(map(id_in, record.creates_by_id.values()), None)
+    return Item(Span.of_first_effect(record.creates), Span.of_last_effect(record.attempts[value]), value, record_id)
 
 
 def _report_list(comparison: _Comparison) -> CheckResult:

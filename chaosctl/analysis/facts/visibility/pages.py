@@ -1,102 +1,142 @@
-"""Tells a response that may be only the first page of a collection from one that proves a loss.
+"""Tells the elements that a set has lost from those that may only be beyond its first page.
 
-Many services return a long collection in pages. If the file has no `next`, clients see only the first one, and all
-other items seem to be lost. A page differs from a loss in two ways:
+`facts/pages.py` says what a first page is. If reads may be such pages, the final reads prove only these losses:
 
-- It has a fixed length. No response is longer, and no shorter one skips an item.
-- Its end has nothing to do with a fault. A store that drops writes begins or ceases to do so at a fault.
+- A final read has skipped the element, or still has it after its removal.
+- The final read of another node lacks nothing, so the whole set fits on a page.
+- The element vanished when the set shrank by more than writes can explain. A page gets shorter only if a write
+  removes an element, or pushes one out with a row that the service filters.
 
-    add 1, 2, 3    crash    add 4, 5    read [1 2 3]    lost: the cut is at the crash
-    add 1, 2    crash    add 3, 4, 5    read [1 2 3]    may be a page of 3
-
-A page may also end at a fault by chance. So a response with a length that pages often have is never taken for a loss.
-
-That applies to sets. Records need no such guess, because clients try to lengthen their list (`ListMatchesReads`).
+    add 1, 2, 3    crash    add 4, 5    read [1 2 3]                 may be a page of 3, wherever the crash came
+    add 1, 2, 3    read [1 2 3]    crash    add 4    read [4]        lost: one add cannot push out three elements
 """
 
-from collections.abc import Sequence
+import dataclasses
+from bisect import bisect_left
+from collections import defaultdict
+from collections.abc import Hashable, Iterator, Sequence
+from itertools import pairwise
 from operator import attrgetter
 
-from chaosctl.analysis.facts.phases import Phases
-from chaosctl.analysis.facts.values import hashable_set
+from chaosctl.analysis.facts.pages import Item, Span, is_in_order_of_creation, may_have_unread_pages, skipped_items
+from chaosctl.analysis.facts.values import hashable, hashable_set
 from chaosctl.analysis.facts.visibility.accesses import Read, Visibility, Write, last_final_reads
 from chaosctl.recording.recording import Recording
+from chaosctl.support.grouping import grouped
 
-USUAL_PAGE_SIZES = frozenset({10, 20, 25, 30, 50, 100, 200, 250, 500, 1000})
-"""Round numbers, such as frameworks have as defaults. They can only turn a failure into an unknown result."""
+_Items = dict[Hashable, Item]
+"""The elements that may have been added, by their value."""
 
-PAGE_ADVICE = "If it has pages, set `next`."
-
-
-def may_have_unread_pages(recording: Recording) -> bool:
-    """Return whether the collection comes over HTTP, and the file does not say where a next page would be."""
-    return recording.info.workload_options.get("follows_pages") is False
+_LastSightings = defaultdict[str, dict[Hashable, int]]
+"""By node and element: the index of the last read that has returned it."""
 
 
 def with_pages(recording: Recording, visibility: Visibility) -> Visibility:
-    """Leave out the reads of a single set that may be only its first page, if that explains all that is missing."""
+    """Move the adds that final reads may lack only because they are first pages to `beyond_page`."""
+    if not (visibility.missing_at_end and _may_be_paged_set(recording)):
+        return visibility
+    finals = last_final_reads(visibility.reads)
+    if not all(read.missed for read in finals):
+        return visibility
+
+    sightings = _last_sightings(visibility.reads)
+    gone = set(_vanished_elements(visibility, sightings))
+    for skipped in _skipped_elements(visibility, finals):
+        gone |= skipped
+    beyond_page = {write for write in visibility.missing_at_end if _is_add(write) and write.value not in gone}
+    if not beyond_page:
+        return visibility
+
+    reads = []
+    for read in visibility.reads:
+        missed = [write for write in read.missed if _is_proven_miss(read, write, gone, sightings)]
+        if missed or not read.missed:  # Any other read is neither stale nor fresh, for all we know.
+            reads.append(dataclasses.replace(read, missed=missed))
+    return dataclasses.replace(
+        visibility,
+        reads=reads,
+        lost=visibility.lost - beyond_page,
+        unreplicated=visibility.unreplicated - beyond_page,
+        pending=visibility.pending - beyond_page,
+        has_upper_bound=False,
+        beyond_page=beyond_page,
+    )
+
+
+def unexplained_by_pages(recording: Recording, visibility: Visibility) -> Iterator[Read]:
+    """Yield the reads that miss writes, with only those that a first page of a set with removals would not miss.
+
+    Without removals, an element that is beyond the page stays there, so `with_pages` sees it. With them, it may move
+    up, or be removed before the final reads.
+    """
+    stale_reads = [read for read in visibility.reads if read.missed]
+    has_removals = any(write.may_have_happened and not _is_add(write) for write in visibility.writes)
+    if not (has_removals and _may_be_paged_set(recording)):
+        yield from stale_reads
+        return
+    for read, skipped in zip(stale_reads, _skipped_elements(visibility, stale_reads), strict=True):
+        if missed := [write for write in read.missed if not _is_add(write) or write.value in skipped]:
+            yield dataclasses.replace(read, missed=missed)
+
+
+def _may_be_paged_set(recording: Recording) -> bool:
     semantics = recording.info.semantics
-    if not (semantics and semantics.data_type == "set" and not semantics.is_keyed):
-        return visibility
-    missing = visibility.missing_at_end
-    if not missing or any(write.call.verb == "remove" for write in missing):  # No page has an element that is gone.
-        return visibility
-    adds = [write for write in visibility.writes if write.call.verb == "add"]
-    size = _page_size(recording, adds, visibility.reads)
-    if not size:
-        return visibility
-    whole_reads = [read for read in visibility.reads if len(read.values) < size]
-    return Visibility(visibility.writes, whole_reads, lost=set(), has_upper_bound=False, page_size=size)
+    is_single_set = semantics is not None and semantics.data_type == "set" and not semantics.is_keyed
+    return is_single_set and may_have_unread_pages(recording)
 
 
-def _page_size(recording: Recording, adds: Sequence[Write], reads: Sequence[Read]) -> int:
-    """Return the length at which the reads of one set may all be cut, or 0 if no page explains what they miss."""
-    size = max((len(read.values) for read in reads), default=0)
-    finals = [read for read in last_final_reads(list(reads)) if read.missed]
-    if not (may_have_unread_pages(recording) and size and finals):
-        return 0
-    if any(len(read.values) < size for read in finals) or _skips_an_element(adds, reads, size):
-        return 0
-    if size in USUAL_PAGE_SIZES:
-        return size
-    is_page = _has_stopped_growing(adds, reads, size) and not _is_cut_at_fault(recording, adds, reads, finals[0])
-    return size if is_page else 0
+def _is_add(write: Write) -> bool:
+    return write.call.verb == "add"
 
 
-def _has_stopped_growing(adds: Sequence[Write], reads: Sequence[Read], size: int) -> bool:
-    """Return whether a client added more after a read of this length. If not, the set has only grown so far."""
-    first_full = next(read for read in reads if len(read.values) == size)
-    return any(add.call.outcome == "ok" and add.invocation_index > first_full.call.last.index for add in adds)
+def _is_proven_miss(read: Read, write: Write, gone: set[Hashable], sightings: _LastSightings) -> bool:
+    """Return whether a read has missed a write for another reason than the end of a page."""
+    is_only_late = sightings[read.call.node].get(write.value, 0) > read.invocation_index
+    return not _is_add(write) or write.value in gone or is_only_late
 
 
-def _is_cut_at_fault(recording: Recording, adds: Sequence[Write], reads: Sequence[Read], final: Read) -> bool:
-    """Return whether a fault came between the adds that reads show and those that a final one lacks, in any order."""
-    returned = set().union(*(hashable_set(read.values) for read in reads))
-    shown = [add.call for add in adds if add.value in returned]
-    lacking = [add.call for add in final.missed]
-    if not shown:
-        return False
-    older, newer = sorted((shown, lacking), key=lambda calls: min(call.sent_ns for call in calls))
-    last_older = max(older, key=attrgetter("sent_ns"))
-    first_newer = min(newer, key=attrgetter("sent_ns"))
-    if first_newer.ended_ns < last_older.sent_ns:
-        return False  # The two are mixed, so there is no single cut.
-    since_ns = min(last_older.sent_ns, first_newer.sent_ns)
-    until_ns = max(last_older.ended_ns, first_newer.ended_ns)
-    edges_ns = [time_ns for fault in Phases.of(recording).faults for time_ns in (fault.start_ns, fault.end_ns)]
-    return any(since_ns <= time_ns <= until_ns for time_ns in edges_ns)
+def _items_of(writes: Sequence[Write]) -> _Items:
+    adds = [write for write in writes if _is_add(write) and write.may_have_happened]
+    items = {}
+    for value, own_adds in grouped(adds, attrgetter("value")).items():
+        calls = [add.call for add in own_adds]
+        items[value] = Item(Span.of_first_effect(calls), Span.of_last_effect(calls), value, id=value)
+    return items
 
 
-def _skips_an_element(adds: Sequence[Write], reads: Sequence[Read], size: int) -> bool:
-    """Return whether a read with room for more has missed an element for good, although it had a newer one."""
-    sent_indexes = {add.value: add.invocation_index for add in adds}
-    returned_later: set[object] = set()
-    for read in reversed(reads):
-        values = hashable_set(read.values)
-        gone = [add for add in read.missed if add.value not in returned_later and add.value not in values]
-        if gone and len(read.values) < size:
-            newest_index = max((sent_indexes.get(value, 0) for value in values), default=0)
-            if any(add.ack_index < newest_index for add in gone):
-                return True
-        returned_later |= values
-    return False
+def _skipped_elements(visibility: Visibility, reads: Sequence[Read]) -> Iterator[set[Hashable]]:
+    """Yield what each of these reads has skipped. One read may be in order by chance, so we ask that all are."""
+    items = _items_of(visibility.writes)
+    keeps_order = all(is_in_order_of_creation(_shown_items(read, items)) for read in visibility.reads)
+    for read in reads:
+        lacking = [items[write.value] for write in read.missed if _is_add(write)]
+        skipped = skipped_items(_shown_items(read, items), lacking) if keeps_order else set()
+        yield {hashable(item.value) for item in skipped}
+
+
+def _shown_items(read: Read, items: _Items) -> list[Item]:
+    return [items[value] for value in map(hashable, read.values) if value in items]
+
+
+def _last_sightings(reads: Sequence[Read]) -> _LastSightings:
+    sightings: _LastSightings = defaultdict(dict)
+    for read in reads:
+        sightings[read.call.node] |= dict.fromkeys(hashable_set(read.values), read.invocation_index)
+    return sightings
+
+
+def _vanished_elements(visibility: Visibility, sightings: _LastSightings) -> Iterator[Hashable]:
+    """Yield what a node has never returned again, after its set has shrunk by more than writes can explain."""
+    writes = [write for write in visibility.writes if write.may_have_happened]
+    sent_indexes = sorted(write.invocation_index for write in writes)
+    effect_indexes = sorted(write.effect_index for write in writes)
+    for node, reads in grouped(visibility.reads, attrgetter("call.node")).items():
+        for before, after in pairwise(reads):
+            sent_count = bisect_left(sent_indexes, max(before.call.last.index, after.call.last.index))
+            writes_between = sent_count - bisect_left(effect_indexes, before.invocation_index)
+            if len(before.values) - len(after.values) <= writes_between:
+                continue
+            last_seen = sightings[node]
+            vanished = [value for value in hashable_set(before.values) if last_seen[value] == before.invocation_index]
+            if len(vanished) > writes_between:  # Otherwise, the shorter read was only stale.
+                yield from vanished

@@ -144,57 +144,6 @@ def test_a_single_set_may_remove(removal, final, failed):
     assert {name for name in checks if run.check(name).result == "fail"} == failed
 
 
-def growing_set(returned, crash_after: int, *, follows_pages: bool = False) -> RecordingBuilder:
-    """Add 0 to 39, and read after each. `returned` says what a read returns of the elements so far."""
-    run = RecordingBuilder(
-        semantics=SET, nodes=1, subject_kind="service", workload_options={"follows_pages": follows_pages}
-    )
-    for element in range(40):
-        run.call("add", 100 * element, 100 * element + 10, value=element, result=element)
-        run.call("read", 100 * element + 20, 100 * element + 30, result=returned(list(range(element + 1))))
-    run.fault(100 * crash_after + 50, 100 * crash_after + 60, kind="crash", targets=["n1"])
-    return run.call("read", FINAL_READS_MS, FINAL_READS_MS + 1, result=returned(list(range(40))), final=True)
-
-
-@pytest.mark.parametrize(
-    ("returned", "crash_after"),
-    [
-        (lambda elements: elements[:7], 20),
-        (lambda elements: elements[:27], 20),
-        (lambda elements: elements[-7:], 20),
-        (lambda elements: elements[-7:], 32),
-        (lambda elements: sorted(elements, key=lambda element: element * 17 % 41)[:12], 20),
-        (lambda elements: elements[:20], 19),
-    ],
-)
-def test_the_first_page_of_a_set_is_no_loss(returned, crash_after):
-    run = growing_set(returned, crash_after)
-    for check in ("set-full", "set-no-stale-reads"):
-        assert run.check(check).result == "unknown"
-        assert "`next`" in run.check(check).why
-    assert run.check("durability").result == "unknown"
-    assert lost_writes(run.recording()).lost_count == 0
-
-
-@pytest.mark.parametrize(
-    ("returned", "crash_after", "lost"),
-    [
-        (lambda elements: elements[:17], 16, 23),  # It drops every write after the crash.
-        (lambda elements: elements if len(elements) <= 20 else elements[20:], 19, 20),  # The crash erases all.
-        (lambda elements: elements if len(elements) <= 20 else elements[:10] + elements[20:], 19, 10),
-        (lambda elements: [element for element in elements if element % 4 != 3], 19, 10),
-    ],
-)
-def test_a_set_that_drops_writes_is_no_page(returned, crash_after, lost):
-    run = growing_set(returned, crash_after)
-    assert run.check("set-full").result == "fail"
-    assert lost_writes(run.recording()).lost_count == lost
-
-
-def test_a_read_of_all_pages_shows_a_loss():
-    assert growing_set(lambda elements: elements[:7], 20, follows_pages=True).check("set-full").result == "fail"
-
-
 @pytest.mark.parametrize(("final", "verdict"), [(8, "pass"), (None, "fail"), (7, "fail")])
 def test_a_cas_from_no_value_may_follow_a_delete(final, verdict):
     run = RecordingBuilder(semantics=Semantics.with_usual_names("register"))

@@ -244,39 +244,6 @@ def test_the_final_list_has_what_the_reads_find(history, verdict):
     assert records_run(history).check("list-matches-reads").result == verdict
 
 
-def listing_run(lists, crash_after=3, **settings):
-    """Create 14 records and list them. Before each further list, create and read one more."""
-    clauses = [f"create {number} id={number}" for number in range(1, 15)]
-    clauses.insert(crash_after, "crash")
-    clauses += [f"final {number} {number}" for number in range(1, 15)]
-    for number, listed in enumerate(lists, 14):
-        if number > 14:
-            clauses += [f"create {number} id={number}", f"final {number} {number}"]
-        clauses.append(" ".join(["list", *map(str, listed)]))
-    return records_run(";".join(clauses), **settings)
-
-
-@pytest.mark.parametrize("size", range(1, 14))
-def test_a_first_page_of_any_size_and_order_is_no_proof_of_a_loss(size):
-    for order in (lambda number: number, lambda number: -number, lambda number: number * 7 % 17):
-        pages = [sorted(range(1, count + 1), key=order)[:size] for count in (14, 15)]
-        for crash_after in (3, size, 14 - size):
-            result = listing_run(pages, crash_after).check("list-matches-reads")
-            assert result.result == "unknown"
-            assert "`next`" in result.why
-
-
-@pytest.mark.parametrize("listed", [range(1, 8), range(8, 15), range(1, 11), [1, 2, 4, 5, 7, 8, 10], []])
-def test_a_list_that_can_grow_is_no_page(listed):
-    result = listing_run([listed, [*listed, 15]]).check("list-matches-reads")
-    assert result.result == "fail"
-    assert result.counts["wrong"] == 14 - len(listed)
-
-
-def test_a_list_of_all_pages_shows_a_loss():
-    assert listing_run([range(1, 11)], options={"follows_pages": True}).check("list-matches-reads").result == "fail"
-
-
 @pytest.mark.parametrize(("recovery_timeout_s", "verdict"), [(60, "unknown"), (10, "fail")])
 def test_a_list_may_lag_for_as_long_as_a_recovery_may_take(recovery_timeout_s, verdict):
     """The list comes 15 s after the update."""
