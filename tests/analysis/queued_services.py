@@ -71,6 +71,7 @@ class QueuedService:
         self.builder = RecordingBuilder(
             nodes=len(self.nodes),
             subject_kind="service",
+            paging="none",
             workload=self.workload,
             recovery_timeout_ns=RECOVERY_TIMEOUT_MS * MS,
             promises=self.promises,

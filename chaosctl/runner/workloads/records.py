@@ -100,8 +100,6 @@ class RecordsOptions(WorkloadOptions, frozen=True):
     """Whether `update` has `missing`, and so promises not to bring a deleted record back."""
     races_deletes: bool = False
     """Whether updates race with deletes. They do with that promise, unless the service is only `eventual`."""
-    follows_pages: bool = False
-    """Whether `list` has `next`."""
 
     def __post_init__(self) -> None:
         if not {"create", "read"} <= set(self.sends) <= set(OPERATIONS):

@@ -24,7 +24,6 @@ def derived_options(operations: Mapping[str, OperationTable], promises: Collecti
         "update_refuses_deleted": refuses_deleted,
         # A node of an eventually consistent service may rightly accept an update before it hears of the delete.
         "races_deletes": refuses_deleted and "delete" in operations and "eventual" not in promises,
-        "follows_pages": "list" in operations and bool(operations["list"].next),
     }
 
 

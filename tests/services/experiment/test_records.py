@@ -5,6 +5,7 @@ import pytest
 from chaosctl.experiment.load import load
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.plan import make_plan
+from chaosctl.services.experiment.pages import declared_paging
 from chaosctl.support.errors import BadInput
 
 CREATE = 'create = { post = "/notes", body = "{value}", extract = "id" }'
@@ -42,8 +43,19 @@ def test_the_operations_select_the_checks(operations, keys, checks):
 @pytest.mark.parametrize(("keys", "races"), [("", True), ('expect.promise = "eventual"', False)])
 def test_updates_race_with_deletes_only_if_every_node_must_reject_them(keys, races):
     options = make_plan(loaded(ALL, keys), seed=1).workload.options
-    assert (options.retried, options.update_refuses_deleted, options.follows_pages) == (("create",), True, True)
+    assert (options.retried, options.update_refuses_deleted) == (("create",), True)
     assert options.races_deletes == races
+
+
+@pytest.mark.parametrize(
+    ("keys", "paging"), [("", "undeclared"), (", next = false", "none"), (', next = "links.next"', "next")]
+)
+def test_the_checks_learn_what_the_file_says_about_pages(keys, paging):
+    listing = f'{{ get = "/notes"{keys} }}'
+    records = loaded((CREATE, READ, f"list = {listing}"))
+    elements = loaded(('add = { put = "/{element}" }', f"read = {listing}"), 'workload.kind = "g-set"')
+    for experiment in (records, elements):
+        assert declared_paging(experiment.workload.kind, experiment.system.operations()) == paging
 
 
 def test_an_application_may_call_its_own_operations_create_and_delete():
@@ -70,6 +82,9 @@ operations = { create = { post = "/orders/{id}" }, delete = { delete = "/carts/{
         ((CREATE, 'read = { get = "/{key}", extract = "header:Text" }'), "", "operations.read.extract"),
         ((CREATE, 'read = { get = "/{key}", next = "next" }'), "", "operations.read.next"),
         ((CREATE, READ, 'list = { get = "/", next_parameter = "after" }'), "", "operations.list.next_parameter"),
+        ((CREATE, 'read = { get = "/{key}", next = false }'), "", "operations.read.next"),
+        ((CREATE, READ, 'list = { get = "/", next = true }'), "", "operations.list.next"),
+        ((CREATE, READ, 'list = { get = "/", next = false, next_parameter = "a" }'), "", "list.next_parameter"),
         (ALL, 'workload.options.sends = ["create"]', "workload.options.sends"),
         ((CREATE, READ), script(("create", 1), ("delete", 1)), r"script\[1\].f"),
         ((CREATE, READ), script(("create", 1), ("create", 1)), r"script\[1\].value"),
