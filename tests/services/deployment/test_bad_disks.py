@@ -37,7 +37,7 @@ def plan(behaviour, *faults, nodes=3, keys=""):
         service.start = [{STORE}, "{{listen:80}}", "{{data}}", "{behaviour}"]
         service.ready = "http://{{listen:80}}/health"
         service.operations.add = {{ post = "/{{element}}", refused = [503] }}
-        service.operations.read = {{ get = "/", extract = "elements" }}
+        service.operations.read = {{ get = "/", extract = "elements", next = false }}
     """)
     return load_plan(Path("store.toml"), seed=1, overrides=[], simulate=False)
 

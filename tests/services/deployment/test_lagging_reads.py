@@ -14,7 +14,7 @@ pytestmark = [pytest.mark.processes, pytest.mark.conformance]
 PROGRAM = Path(__file__).with_name("lagging_service.py")
 OPERATIONS = {
     "g-counter": '{ add.post = "/write/k/{delta}", read.get = "/sum/k" }',
-    "g-set": '{ add.post = "/write/k/{element}", read.get = "/all/k" }',
+    "g-set": '{ add.post = "/write/k/{element}", read = { get = "/all/k", next = false } }',
     "queue": '{ enqueue.post = "/write/k/{value}", dequeue.post = "/take/k" }',
     "key-value": '{ write.post = "/write/{key}/{value}", read.get = "/last/{key}" }',
 }
