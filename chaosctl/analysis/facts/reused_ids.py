@@ -45,7 +45,7 @@ def unjudged_records(recording: Recording) -> set[RecordHistory]:
     records = records_of(recording)
     if all(len(holders) == 1 for holders in records.holders.values()):
         return set()
-    unjudged = set()
+    unjudged: set[RecordHistory] = set()
     unexplained = []
     for record in records.by_name.values():
         for update in _late_updates(record):
