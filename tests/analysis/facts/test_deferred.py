@@ -130,3 +130,11 @@ def test_a_write_that_a_read_has_shown_must_stay(workload, check, write, rows):
         run.then("read", value=without, result=result)
     assert run.check(check).result == "pass"
     assert run.then("read", value=without, result=without).check(check).result == "fail"
+
+
+def test_a_service_that_never_comes_back_has_lost_no_deferred_write():
+    run = store().call("write", 0, 1, value=[1, 5], result=[1, 5], deferred=True)
+    run.fault(100, 200, kind="crash", name="crash", targets=["n1"])
+    run.call("read", 300, 301, value=[1, None], result=[1, None])
+    read_finally(run, 13_000, None, outcome="fail:connection-refused")
+    assert (run.check("durability").result, lost_writes(run.recording()).lost_count) == ("unknown", 0)
