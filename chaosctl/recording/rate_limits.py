@@ -27,7 +27,7 @@ def find_crowded_out(
     window_ns = max((row.retry_after for row in limited), default=0)
     rivals = sorted(accepted, key=_response_ns)
     spent: set[int] = set()  # The rivals that have explained a 429 already.
-    found = []
+    found: list[Operation] = []
     for burst in _bursts(limited, window_ns):
         start_ns = burst[0].time
         since_ns = start_ns - window_ns
