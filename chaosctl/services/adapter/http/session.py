@@ -29,7 +29,7 @@ from chaosctl.services.adapter.http.logins import ClientState, Credentials, Logi
 from chaosctl.services.adapter.http.messages import RelayedRequest, Response
 from chaosctl.services.adapter.http.options import HttpOptions, NodeAddress, RequestTemplate
 from chaosctl.services.adapter.http.redirects import Redirects, stop_at_secret
-from chaosctl.services.adapter.http.statuses import FORM_REDIRECT_STATUSES, LOGIN_REQUIRED_STATUSES, REDIRECT_STATUSES
+from chaosctl.services.adapter.http.statuses import LOGIN_REQUIRED_STATUSES, REDIRECT_STATUSES
 from chaosctl.services.adapter.http.tokens import tokens_in
 from chaosctl.services.adapter.limits import TooLarge
 from chaosctl.services.adapter.notices import NOTICES
@@ -259,7 +259,7 @@ class HttpSession:
 
     def describe(self, response: Response) -> str:
         """Return the status and the start of the body, with tokens and cookies masked."""
-        if response.status in FORM_REDIRECT_STATUSES | REDIRECT_STATUSES and response.location:
+        if HTTPStatus.MULTIPLE_CHOICES <= response.status < HTTPStatus.BAD_REQUEST and response.location:
             return f"status {response.status} to {self._quote(response.location.encode())}"
         return f"status {response.status} {self._quote(response.body)}".rstrip()
 
