@@ -13,6 +13,7 @@ Five rules do that. A key-value store needs only the first, and a set only the o
    the other is a miss.
 3. An acknowledged update that ended after the delete was sent is indeterminate, because many services acknowledge an
    update of nothing. So is one that found nothing then, because it may be the repeat of one that took effect.
+   A PUT with `retries` that was rejected may be such a repeat at any time, as the service knows its `{id}` by then.
 4. All attempts of a write are one write, from the first request to the first success. A failed attempt leaves an
    indeterminate write indeterminate.
 5. A record is left out if its reads may show an update that has reached the next holder of its ID (`reused_ids.py`).
@@ -32,14 +33,20 @@ from chaosctl.analysis.facts.records import RecordHistory, RecordIndex, records_
 from chaosctl.analysis.facts.registers import is_key_value_pair
 from chaosctl.analysis.facts.reused_ids import unjudged_records
 from chaosctl.analysis.facts.values import hashable
+from chaosctl.node.messages import ErrorCode, error_name
 from chaosctl.recording.calls import Call, calls_of
 from chaosctl.recording.recording import Recording, RunInfo, cached_per_recording
-from chaosctl.recording.records import BEFORE_FIRST_ROW, Operation, Outcome
+from chaosctl.recording.records import BEFORE_FIRST_ROW, REJECTED_REPEAT, Operation, Outcome
 from chaosctl.recording.semantics import RECORD_NOUN, VERBS, Semantics
 from chaosctl.support.units import END_OF_TIME
 
 TOMBSTONE = "(deleted)"
 """The value that a delete writes."""
+
+REJECTIONS = frozenset(
+    {error_name(ErrorCode.PRECONDITION_FAILED), error_name(ErrorCode.NOT_SUPPORTED), REJECTED_REPEAT}
+)
+"""The errors of statuses such as 400, 409 and 422."""
 
 OUTCOMES_BY_EFFECT = ("ok", "info", "fail")
 """Of several attempts, the one with the first of these outcomes says what became of their write."""
@@ -182,7 +189,7 @@ def _rows_of_records(recording: Recording) -> Iterator[Operation]:
     for record in records.by_name.values():
         if record.key is not None and record not in unjudged:
             yield from _reads_of_record(recording.info, records, record)
-            yield from _writes_of_record(record)
+            yield from _writes_of_record(recording.info, record)
 
 
 def _reads_of_record(info: RunInfo, records: RecordIndex, record: RecordHistory) -> Iterator[Operation]:
@@ -222,7 +229,7 @@ def value_found(records: RecordIndex, record: RecordHistory, read: Call) -> obje
     return None if record.may_be_deleted_by(read) or is_earlier_holder else value
 
 
-def _writes_of_record(record: RecordHistory) -> Iterator[Operation]:
+def _writes_of_record(info: RunInfo, record: RecordHistory) -> Iterator[Operation]:
     """Apply rules 3 and 4, and write the tombstone."""
     for value, all_attempts in record.attempts.items():
         attempts = [call for call in all_attempts if not _is_missed_update(record, call)]
@@ -231,18 +238,26 @@ def _writes_of_record(record: RecordHistory) -> Iterator[Operation]:
         deciding = min(attempts, key=lambda call: (OUTCOMES_BY_EFFECT.index(call.outcome), call.last.index))
         if deciding.outcome == "ok" and any(call.is_deferred for call in attempts):  # A repeat may get 200 at once.
             deciding = replace(deciding, completed=replace(deciding.last, deferred=True))
-        yield from _as_write(attempts[0], deciding, _outcome_of_write(record, deciding, attempts), [record.key, value])
+        outcome = _outcome_of_write(info, record, deciding, attempts)
+        yield from _as_write(attempts[0], deciding, outcome, [record.key, value])
     if record.delete:
         yield from _as_write(record.delete, record.delete, record.delete.outcome, [record.key, TOMBSTONE])
 
 
-def _outcome_of_write(record: RecordHistory, deciding: Call, attempts: list[Call]) -> Outcome:
+def _outcome_of_write(info: RunInfo, record: RecordHistory, deciding: Call, attempts: list[Call]) -> Outcome:
     """Apply rule 3."""
     if deciding.outcome == "ok":
         return "info" if record.may_be_deleted_by(deciding) else "ok"
     if any(call.verb == "update" and call.error == MISSING for call in attempts):
         return "info"
+    if info.service.may_reject_repeated_put and any(map(_is_rejected_update, attempts)):
+        return "info"
     return deciding.outcome
+
+
+def _is_rejected_update(call: Call) -> bool:
+    """Return whether the service itself has said no, unlike a rate limit or a node that is down."""
+    return call.verb == "update" and call.error in REJECTIONS
 
 
 # The rows of a register.

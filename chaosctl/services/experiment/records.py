@@ -27,6 +27,11 @@ def derived_options(operations: Mapping[str, OperationTable], promises: Collecti
     }
 
 
+def may_reject_repeated_put(operations: Mapping[str, OperationTable]) -> bool:
+    update = operations.get("update")
+    return bool(update and update.put and update.retries)
+
+
 def record_checks(operations: Mapping[str, OperationTable], promises: Collection[str]) -> list[str]:
     """Return the default checks for a service with these operations."""
     checks = [*promised_checks(RECORDS, promises), "unique-ids"]

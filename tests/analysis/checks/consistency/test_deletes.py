@@ -85,6 +85,23 @@ def test_an_http_delete_that_finds_nothing_may_have_deleted(data_type, error, st
         assert [name for name in checks if run.check(name).result == "fail"] == []
 
 
+@pytest.mark.parametrize(
+    ("error", "is_retried_put", "verdict"),
+    [
+        ("precondition-failed", True, "pass"),
+        ("not-supported", True, "pass"),
+        ("precondition-failed", False, "fail"),
+        ("temporarily-unavailable", True, "fail"),
+    ],
+)
+def test_a_rejected_update_may_show_only_if_a_proxy_may_have_repeated_it(error, is_retried_put, verdict):
+    records = Semantics.with_usual_names("records", is_keyed=True)
+    run = RecordingBuilder(semantics=records, nodes=1, may_reject_repeated_put=is_retried_put)
+    run.then("create", value=[7, 7], result=[7, 7, 16]).then("update", f"fail:{error}", value=[7, 8])
+    run.then("read", value=[7, None], result=[7, 8])
+    assert run.check("linearizable").result == verdict
+
+
 def test_a_write_after_a_delete_can_be_lost():
     run = store_run("put 7; drop; put 8; final")
     assert run.check("linearizable").result == "fail"
