@@ -2,17 +2,14 @@
 
 It appends each change to a log before it responds, so it survives a crash of its process. The words are:
 
-    digits      IDs are texts such as "7", and a request's body must have them as such
     form        a create gets a 303 to its record, and an update or a delete a 303 to the list
-    accepted    each write gets a 202
     soft        a deleted record is still returned, with "deleted": true
-    strict      a repeated request gets a 422, and no copy of the first response
     repeats     a proxy sends every second delete twice, beginning with the first
     pages       a list has seven records on each page, with a cursor, a URL, and the header Link
     lags        a list shows the records as they were three seconds ago
 
-    keys-in-memory, forgets-deletes, forgets-index
-                the bugs: a restart loses the idempotency keys, the deletes, or which records to list
+    forgets-deletes, forgets-index
+                the bugs: a restart loses the deletes, or which records to list
 """
 
 import json
@@ -40,8 +37,6 @@ class Store:
             change = json.loads(line)
             if not (change["deleted"] and "forgets-deletes" in words):
                 self.apply(change)
-        if "keys-in-memory" in words:
-            self.ids_by_key.clear()
         if "forgets-index" in words:
             self.index.clear()
 
@@ -61,7 +56,7 @@ class Store:
         if method == "GET" and not name:
             return self.page(int(parse_qs(url.query).get("after", ["0"])[0]))
         if method != "GET" and key in self.ids_by_key:
-            return (422, {}, {}) if "strict" in self.words else self.done(method, self.ids_by_key[key])
+            return self.done(method, self.ids_by_key[key])
         if method == "POST":
             return self.write(method, name or str(len(self.records) + 1), body, key)
         if method == "DELETE" and "repeats" in self.words:
@@ -77,8 +72,6 @@ class Store:
             return 404, {}, {}
         if method == "GET":
             return 200, record, {}
-        if body.get("id", name) != name:
-            return 400, {"error": "the ID must be a text"}, {}
         return self.write(method, name, body, key)
 
     def write(self, method, name, body, key):
@@ -93,7 +86,7 @@ class Store:
         headers = {"Location": f"/notes/{name}" if method == "POST" else "/notes"}
         if "form" in self.words:
             return 303, {}, headers
-        return 202 if "accepted" in self.words else 200, {"id": name if "digits" in self.words else int(name)}, headers
+        return 200, {"id": int(name)}, headers
 
     def page(self, start):
         indexed = {name: record for listed_s, name, record in self.index if listed_s <= time.monotonic()}

@@ -1,4 +1,4 @@
-"""Whole runs on a service with records: each style passes, a bug fails, and an error in the file gets no verdict."""
+"""Whole runs with lists, sets and scripts, and with errors in the file. ../generated has the habits of services."""
 
 import json
 import sys
@@ -23,10 +23,7 @@ OPERATIONS = {
 CRASH = '[{ kind = "crash", target = "n1", at = "1s", duration = "100ms" }]'
 
 FROM_HEADER = {"create": 'post = "/notes", body = { text = "{value}" }, extract = "header:Location"'}
-CHOSEN_BY_CLIENT = {"create": 'post = "/notes/{key}", body = { text = "{value}" }'}
-ID_IN_BODY = {"update": 'put = "/notes/{key}", body = { id = "{key}", text = "{value}" }'}
 SOFT = {"read": 'get = "/notes/{key}", extract = "text", missing = [404, { deleted = true }]'}
-RETRIED_UPDATE = {"update": OPERATIONS["update"] + ', headers = { Key = "{id}" }, retries = 1'}
 
 
 def paged(keys):
@@ -55,36 +52,6 @@ ready = "http://{{listen:80}}"
 @pytest.fixture(autouse=True)
 def _short_waits(monkeypatch):
     monkeypatch.setattr(preflight, "READ_RETRY_S", 0.001)  # This service never lags.
-
-
-@pytest.mark.rows(ci=1)
-@pytest.mark.parametrize(
-    ("words", "changes"),
-    [
-        ("soft strict pages repeats", SOFT | RETRIED_UPDATE | paged('next = "cursor", next_parameter = "after"')),
-        ("form pages", FROM_HEADER | paged('next = "header:Link"')),
-        ("accepted digits", ID_IN_BODY),
-        ("pages", CHOSEN_BY_CLIENT | paged('next = "url"')),
-    ],
-)
-def test_a_correct_service_passes_in_any_style(on_processes, words, changes):
-    run = on_processes(experiment(words, changes))
-    assert ends_as(run.finished.verdict, "pass"), run.why
-    assert all("ok" in run.outcomes(name) for name in OPERATIONS)
-
-
-@pytest.mark.rows(ci=1)
-@pytest.mark.parametrize(
-    ("bug", "changes", "check"),
-    [
-        ("keys-in-memory", {}, "at-most-once"),
-        ("keys-in-memory", FROM_HEADER | RETRIED_UPDATE, "linearizable"),
-        ("forgets-deletes", {}, "no-resurrection"),
-    ],
-)
-def test_a_bug_fails_at_a_crash_of_the_file(on_processes, bug, changes, check):
-    run = on_processes(experiment(bug, changes))
-    assert check in run.violated
 
 
 @pytest.mark.conformance

@@ -16,7 +16,7 @@ PAUSE_CRASH_AND_STOP = """[
 ]"""
 
 PAGE_KEYS = {
-    "none": 'extract = "{root}items.*.note"',
+    "none": 'extract = "{root}items.*.note", next = false',
     "cursor": 'extract = "{root}items.*.note", next = "{root}cursor", next_parameter = "after"',
     "link": 'extract = "{root}items.*.note", next = "header:Link"',
     "numbered": 'extract = "{root}results.*.note", next = "{root}next"',

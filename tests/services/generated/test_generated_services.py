@@ -2,6 +2,7 @@
 
 import pytest
 
+from chaosctl.support.errors import RunError
 from tests.conftest import ends_as, fails_given_time, plan_of, skip_at_end
 from tests.services.generated.bugs import BUGS
 from tests.services.generated.drawing import BUG_PERIOD, draw_service
@@ -45,8 +46,9 @@ def assert_right_verdict(run, service):
 @pytest.mark.parametrize(
     "words",
     [
-        "deletes=soft repeats=422 keyed_updates=yes pages=cursor slash=307 framing=chunked errors=html",
-        "bug=forgets-create-keys repeats=replayed writes=empty",
+        "deletes=soft repeats=422 keyed_updates=yes pages=cursor slash=307 framing=chunked proxy=repeats",
+        "values=float login=guest replicas=2 ids=reused missing=empty pages=hal framing=gzip keep_alive=counted",
+        "bug=forgets-create-keys repeats=replayed writes=empty values=decimal login=csrf errors=html",
     ],
 )
 def test_a_service_gets_its_verdict_after_one_crash(on_processes, words):
@@ -70,6 +72,14 @@ def test_a_drawn_service_gets_its_verdict(on_processes, number):
 def test_a_rare_combination_gets_its_verdict(on_processes, words):
     service = Service.from_words(words.split())
     assert_right_verdict(on_processes(experiment_file(service)), service)
+
+
+@pytest.mark.thorough
+@pytest.mark.processes
+def test_a_path_that_gets_a_301_stops_the_run_with_the_new_one(on_processes):
+    without_slash = experiment_file(Service(slash="301")).replace('post = "/orders/"', 'post = "/orders"')
+    with pytest.raises(RunError, match=r"operations.create: .*301 to 'http://.*/orders/'"):
+        on_processes(without_slash)
 
 
 def test_the_night_has_each_bug_and_each_habit_in_a_correct_service():
