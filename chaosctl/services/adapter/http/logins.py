@@ -20,7 +20,7 @@ from chaosctl.services.adapter.stopwatch import STOPWATCH
 from chaosctl.services.servers.system import Rejected
 
 
-class Login(msgspec.Struct, frozen=True):
+class IssuedLogin(msgspec.Struct, frozen=True):
     """What a `login` request has returned."""
 
     id: str
@@ -35,7 +35,7 @@ class Login(msgspec.Struct, frozen=True):
 class Credentials(msgspec.Struct, frozen=True):
     """What one request carries."""
 
-    login: Login | None
+    login: IssuedLogin | None
     cookies: Jar
 
 
@@ -44,20 +44,20 @@ class ClientState(msgspec.Struct, frozen=True):
 
     cookies: Jar = ()
     """Those that no login has set, such as the cart of a guest."""
-    logins: tuple[Login, ...] = ()
+    logins: tuple[IssuedLogin, ...] = ()
     """Those that are in use, the oldest first."""
     login_ids: dict[str, str] = {}
     """The login that each node gets. A node that has none yet will get the newest."""
 
-    def login_of(self, node: str) -> Login | None:
+    def login_of(self, node: str) -> IssuedLogin | None:
         return next((login for login in self.logins if login.id == self.login_ids.get(node)), None)
 
-    def credentials(self, login: Login | None) -> Credentials:
+    def credentials(self, login: IssuedLogin | None) -> Credentials:
         if not self.cookies and not (login and login.cookies):
             return Credentials(login, ())
         return Credentials(login, with_cookies(self.cookies, login.cookies if login else ()))
 
-    def with_login(self, node: str, login: Login) -> "ClientState":
+    def with_login(self, node: str, login: IssuedLogin) -> "ClientState":
         """Return the state in which a node gets this login. It counts as the newest, unless it is in use already."""
         login_ids = self.login_ids | {node: login.id}
         logins = {each.id: each for each in self.logins}
@@ -68,7 +68,7 @@ class ClientState(msgspec.Struct, frozen=True):
     def with_newest_login(self, node: str) -> "ClientState":
         return self.with_login(node, self.logins[-1]) if self.logins else self
 
-    def with_first_login(self, node: str, login: Login) -> "ClientState":
+    def with_first_login(self, node: str, login: IssuedLogin) -> "ClientState":
         """Like `with_login`, unless another node was faster. Each login may be a guest who has data of its own."""
         return self.with_newest_login(node) if self.logins else self.with_login(node, login)
 
@@ -96,7 +96,11 @@ class NodeLogin:
     """Chooses the login of one node, for any thread. `log_in` takes the previous login, and sends the request."""
 
     def __init__(
-        self, node: str, state: SharedState[ClientState], log_in: Callable[[Login | None], Login], timeout_s: float
+        self,
+        node: str,
+        state: SharedState[ClientState],
+        log_in: Callable[[IssuedLogin | None], IssuedLogin],
+        timeout_s: float,
     ) -> None:
         self._node = node
         self._state = state
@@ -104,14 +108,14 @@ class NodeLogin:
         self._timeout_s = timeout_s
         self._lock = threading.Lock()
 
-    def current(self) -> Login | None:
+    def current(self) -> IssuedLogin | None:
         """Return the login that the node gets, or None if no node has one."""
         state = self._state.read()
         if state.logins and self._node not in state.login_ids:
             state = self._state.update(lambda state: state.with_newest_login(self._node))
         return state.login_of(self._node)
 
-    def replace(self, rejected: Login | None, *, may_borrow: bool) -> Login:
+    def replace(self, rejected: IssuedLogin | None, *, may_borrow: bool) -> IssuedLogin:
         """Return a new login, or with `may_borrow` a newer one of another node. Raises Rejected."""
         # Only one thread logs in, and the others wait here. They wait for the service, so it counts as latency.
         # No adapter waits for another one, whose node may be paused.
@@ -132,7 +136,7 @@ class NodeLogin:
         assert login is not None, "a node keeps a login once it has one"
         return login
 
-    def _is_current(self, login: Login | None) -> bool:
+    def _is_current(self, login: IssuedLogin | None) -> bool:
         """Compare the IDs, because the cookies of a login change."""
         current = self.current()
         if current is None or login is None:

@@ -25,7 +25,7 @@ from chaosctl.services.adapter.http.client import HttpClient
 from chaosctl.services.adapter.http.cookies import Jar, cookie_header, parse_cookies, with_cookies
 from chaosctl.services.adapter.http.exchange import Exchange, RequestMismatch
 from chaosctl.services.adapter.http.json_paths import ABSENT, parse_body, suggest_path
-from chaosctl.services.adapter.http.logins import ClientState, Credentials, Login, NodeLogin
+from chaosctl.services.adapter.http.logins import ClientState, Credentials, IssuedLogin, NodeLogin
 from chaosctl.services.adapter.http.messages import RelayedRequest, Response
 from chaosctl.services.adapter.http.options import HttpOptions, NodeAddress, RequestTemplate
 from chaosctl.services.adapter.http.redirects import Redirects, stop_at_secret
@@ -48,7 +48,7 @@ CREDENTIAL_HEADERS = ("authorization", "proxy-authorization", "cookie")
 MAX_RECENT_COOKIES = 1000
 """How many values of cookies are masked in errors. A service may change a cookie with each response."""
 
-Attempt = Callable[[PlaceholderValues, Login | None], Response]
+Attempt = Callable[[PlaceholderValues, IssuedLogin | None], Response]
 """Sends one request with these values, and with the cookies of this login."""
 
 
@@ -100,7 +100,7 @@ class HttpSession:
     def send_slow(self, request: RequestTemplate, values: PlaceholderValues, timeout_s: float) -> Response:
         """Like `send`, with another timeout."""
 
-        def attempt(values: PlaceholderValues, login: Login | None) -> Response:
+        def attempt(values: PlaceholderValues, login: IssuedLogin | None) -> Response:
             self._client.close()  # A single-threaded server must be free for another connection.
             with closing(HttpClient(timeout_s, self._options.ca_file, self._options.tls_name)) as slow_client:
                 return self._send_as(slow_client, request, MAX_REDIRECTS, values, login)
@@ -120,7 +120,7 @@ class HttpSession:
         return self._relay_client.open_socket(self._origin)
 
     def get_ready_url(self, *, may_log_in: bool) -> Response:
-        def attempt(values: PlaceholderValues, login: Login | None) -> Response:
+        def attempt(values: PlaceholderValues, login: IssuedLogin | None) -> Response:
             sent = self._credentials(login)
             headers = cookie_header(sent.cookies, self.ready_url) | self._headers({}, values)
             response = self._client.send("GET", self.ready_url, headers)
@@ -161,7 +161,7 @@ class HttpSession:
         if self._options.login is None:
             return attempt(values, None)
 
-        def attempt_with(login: Login) -> Response:
+        def attempt_with(login: IssuedLogin) -> Response:
             return attempt({**values, "token": login.token}, login)
 
         def is_rejected(response: Response) -> bool:
@@ -188,7 +188,7 @@ class HttpSession:
             response = attempt_with(self._login.replace(login, may_borrow=False))
         return response
 
-    def _log_in(self, previous: Login | None) -> Login:
+    def _log_in(self, previous: IssuedLogin | None) -> IssuedLogin:
         """Send the `login` request. Raises Rejected."""
         request = self._options.login
         assert request is not None, "only a service with that request logs in"
@@ -210,7 +210,7 @@ class HttpSession:
 
         self._share_cookies(sent, tuple(cookie for cookie in received if cookie.has_expired), response.status)
         cookies = with_cookies(previous.cookies if previous else (), received)
-        return Login(uuid4().hex, self._node, token, cookies, tuple(secrets))
+        return IssuedLogin(uuid4().hex, self._node, token, cookies, tuple(secrets))
 
     def _token_in(self, exchange: Exchange) -> str:
         """Return the token of a login. Raises Rejected or Indeterminate if the login has failed."""
@@ -226,7 +226,7 @@ class HttpSession:
 
     # Cookies
 
-    def _credentials(self, login: Login | None) -> Credentials:
+    def _credentials(self, login: IssuedLogin | None) -> Credentials:
         credentials = self._state.read().credentials(login)
         self._mask_in_errors(credentials.cookies)
         return credentials
@@ -287,7 +287,7 @@ class HttpSession:
         request: RequestTemplate,
         max_redirects: int,
         values: PlaceholderValues,
-        login: Login | None,
+        login: IssuedLogin | None,
     ) -> Response:
         sent = self._credentials(login)
         response, received = self._send_with(client, request, values, sent.cookies, max_redirects)
