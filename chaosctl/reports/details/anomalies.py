@@ -146,7 +146,7 @@ def _counts_of_zero(run: StoredRun) -> list[str]:
     is_tested = DURABILITY not in skipped_checks(run.recording)
     if is_tested and lost and lost.samples and not lost.value and not may_hide_loss(run):
         counted.append(f"no lost {_noun(run)} seen" if lost.is_lower_bound else f"no {_noun(run)} lost")
-    if stale and stale.samples and not stale.value:
+    if stale and stale.samples and not stale.value and not visibility_of(run.recording).beyond_page:
         counted.append("no stale read")
     return counted
 
