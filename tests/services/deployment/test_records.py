@@ -55,10 +55,18 @@ def _short_waits(monkeypatch):
 
 
 @pytest.mark.conformance
-@pytest.mark.parametrize(("words", "result"), [("lags", "pass"), ("pages", "unknown"), ("forgets-index", "fail")])
-def test_a_list_fails_only_if_neither_time_nor_a_page_explains_it(on_processes, monkeypatch, words, result):
+@pytest.mark.parametrize(
+    ("words", "changes", "result"),
+    [
+        ("lags", {}, "pass"),
+        ("pages", {}, "unknown"),
+        ("forgets-index", paged("next = false"), "fail"),
+        ("forgets-index pages", paged('next = "url"'), "fail"),
+    ],
+)
+def test_a_list_fails_only_if_neither_time_nor_a_page_explains_it(on_processes, monkeypatch, words, changes, result):
     monkeypatch.setattr(preflight, "READ_RETRY_S", 0.3)
-    run = on_processes(experiment(words, {}), overrides=["recovery_timeout=8s"])
+    run = on_processes(experiment(words, changes), overrides=["recovery_timeout=8s"])
     assert run.finished.verdict.checks["list-matches-reads"].result == result
     assert ends_as(run.finished.verdict, result), run.why
 
@@ -77,7 +85,7 @@ STORE = {
 }
 SET = {
     "add": 'post = "/notes/{element}", body = { text = "{element}" }',
-    "read": OPERATIONS["list"],
+    "read": paged("next = false")["list"],
     "remove": 'delete = "/notes/{element}"',
 }
 
