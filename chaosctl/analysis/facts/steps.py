@@ -5,7 +5,9 @@ from typing import NamedTuple
 
 from chaosctl.analysis.facts.phases import FaultPeriod, Phases
 from chaosctl.recording.event_types.runner import (
+    Checkpoint,
     Died,
+    EndedAtProof,
     LastRestart,
     NoInitOk,
     NotRecovered,
@@ -34,6 +36,17 @@ def recorded_steps(recording: Recording) -> list[RecordedStep]:
             steps.append(RecordedStep(faults, end))
             del remaining[: len(faults)]
     return steps
+
+
+def first_proof(recording: Recording) -> Checkpoint | None:
+    """Return the first checkpoint that has found a violation. The plan may have gone on after it."""
+    return next((checkpoint for checkpoint in events_of(recording, Checkpoint) if checkpoint.violated), None)
+
+
+def skipped_after_proof(recording: Recording) -> tuple[str, ...]:
+    """Return the names of the steps that did not run because a proof ended the plan early. Usually there are none."""
+    ends = events_of(recording, EndedAtProof)
+    return ends[0].skipped if ends else ()
 
 
 def first_tries(recording: Recording) -> set[str]:
