@@ -60,3 +60,9 @@ def overlapping_spans(spans: Sequence[Span], other: Span) -> Sequence[Span]:
 def total_length_ns(spans: Iterable[Span]) -> int:
     """Return the time that disjoint spans cover."""
     return sum(end_ns - start_ns for start_ns, end_ns in spans)
+
+
+def length_outside_ns(span: Span, holes: Sequence[Span]) -> int:
+    """Return the length of a span, without its parts in sorted, disjoint holes."""
+    start_ns, end_ns = span
+    return end_ns - start_ns - total_length_ns(clip_span(span, holes))

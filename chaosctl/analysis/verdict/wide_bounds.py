@@ -21,7 +21,7 @@ from chaosctl.experiment.model import LOCAL_RATE, Threshold
 from chaosctl.recording.calls import Call
 from chaosctl.recording.files.measurements import MeasuredValue
 from chaosctl.recording.recording import Recording
-from chaosctl.recording.spans import total_length_ns
+from chaosctl.recording.spans import length_outside_ns
 from chaosctl.support.text import bounds_in_hundredths
 from chaosctl.support.units import NS_PER_S, round_rate
 
@@ -87,10 +87,10 @@ def _what_no_rate_cures(
 ) -> WideBounds | None:
     """Return an explanation if a pause of the load or a slow response keeps one of these gaps above the limit."""
     for estimate in too_wide:
-        proven_s = total_length_ns([estimate.at_least]) / NS_PER_S
+        proven_s = estimate.proven_s
         if pause := pause_within(estimate.at_most, demand, len(demand.calls)):
             start_ns, end_ns = pause
-            if proven_s + (end_ns - start_ns) / NS_PER_S > limit_s:
+            if proven_s + length_outside_ns(pause, demand.pauses) / NS_PER_S > limit_s:
                 why = f"No request was sent from {start_ns / NS_PER_S:.2f} to {end_ns / NS_PER_S:.2f} s: {lasted}."
                 return WideBounds(why, Advice("A higher rate would not fill that pause, so remove it from the load."))
         if success := _first_success_sent_in(estimate, demand):
@@ -124,7 +124,7 @@ def _deciding_rate(threshold: Threshold, measured: MeasuredValue, recording: Rec
 
     # For example, bounds that are 0.2 s apart at 50 operations/s need 100/s to shrink to a margin of 0.1 s.
     low_s, high_s = measured.bounds
-    sent_per_s = len(demand.calls) * NS_PER_S / demand.phases.end_ns
+    sent_per_s = len(demand.calls) * NS_PER_S / length_outside_ns((0, demand.phases.end_ns), demand.pauses)
     intervals = 2.0  # A closed loop has no rate to scale. With one, each bound is off by an interval between requests.
     if demand.has_rate:
         intervals = (high_s - low_s - latency_s) * sent_per_s

@@ -21,7 +21,7 @@ from chaosctl.analysis.shown_time import end_of_strip_ns
 from chaosctl.faults.node_faults import Crash
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.recording import Recording
-from chaosctl.recording.spans import Span
+from chaosctl.recording.spans import Span, overlapping_spans
 from chaosctl.reports.details.anomalies import found_anomalies
 from chaosctl.reports.screen.blocks import STRIP_CELLS, Strip, StripRow
 from chaosctl.reports.screen.layout import MAX_NAME_WIDTH
@@ -113,8 +113,13 @@ def _availability(recording: Recording, end_ns: int, side: str = "") -> list[flo
     full_enough = [width for width in widths if request_count * width >= MIN_REQUESTS_PER_WINDOW * STRIP_CELLS]
     width = 1 if recording.info.load.is_scripted else min(full_enough, default=1)
     edges_ns = [cell * end_ns // STRIP_CELLS for cell in range(0, STRIP_CELLS + 1, width)]
-    shares = [window.share for window in availability_between(recording, edges_ns, side)]
-    return [share for share in without_single_gaps(shares) for _ in range(width)]
+    windows = availability_between(recording, edges_ns, side)
+    shares = without_single_gaps([window.share for window in windows])
+    cells = []
+    for window, share in zip(windows, shares, strict=True):
+        has_pause = overlapping_spans(demand_of(recording).pauses, (window.start_ns, window.end_ns))
+        cells += [window.share if has_pause else share] * width  # A pause is no chance, so it stays empty.
+    return cells
 
 
 def without_single_gaps(shares: Sequence[float | None]) -> list[float | None]:

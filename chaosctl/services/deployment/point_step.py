@@ -17,6 +17,7 @@ call `Schedule.end`. `Schedule.stop_waiting` disarms a point that was not reache
 """
 
 from collections.abc import Callable, Iterator
+from contextlib import ExitStack
 from dataclasses import dataclass
 from itertools import cycle
 from typing import NamedTuple
@@ -104,22 +105,22 @@ class PointStep:
         await sole_copy.begin(nodes)
         await self._write_for(busy_ns)
 
-        last_crash = await self._run_chain(faults, sole_copy)
+        with ExitStack() as pauses:
+            last_crash = await self._run_chain(faults, sole_copy, pauses)
 
         self._workload.is_holding = True  # Now locks stay held too. The recovery ends the hold, as after any step.
-        self._clients.open_loop.is_paused = False
         await self._restart(last_crash)
         await sole_copy.end()
         await self._clock.wait_while(self.schedule.is_busy)  # An action may outlast the wait for its point.
 
-    async def _run_chain(self, faults: list[FaultTable], sole_copy: SoleCopy) -> PlannedFault | None:
+    async def _run_chain(self, faults: list[FaultTable], sole_copy: SoleCopy, pauses: ExitStack) -> PlannedFault | None:
         """Apply the crashes, each of which ends the one before it. Return the last that struck, to be ended too."""
         last_crash: PlannedFault | None = None
         for crash, action, stop, has_later_stop in _crashes_in(faults):
             # The chain "crash, restart, graceful shutdown" tests whether the stop keeps what the node has just
             # recovered. A request in between could repair that data and hide a loss, so the clients pause.
             if has_later_stop and not crash.file_point:
-                self._clients.open_loop.is_paused = True
+                pauses.enter_context(self._clients.pause.during())
                 await self._clients.finish_earlier_operations()
             if crash.is_graceful_shutdown() or crash.file_point.startswith(STOP):
                 planned = await self._stop(crash, stop, last_crash)
