@@ -56,7 +56,7 @@ class Model:
     def unique_value(self) -> object:
         """Return a new value, which Python or a conversion to text would often take for an earlier one."""
         number, form = divmod(next(self.numbers), 4)
-        return (number, str(number), float(number), {"a": [number]})[form]
+        return (number, str(number), number + 0.5, {"a": [number]})[form]
 
 
 class Queue(Model):

@@ -17,6 +17,7 @@ from collections import defaultdict
 from dataclasses import dataclass, field
 
 from chaosctl.analysis.facts.deletes import by_effect
+from chaosctl.analysis.facts.values import hashable
 from chaosctl.recording.calls import Call, calls_of
 from chaosctl.recording.recording import Recording, cached_per_recording
 from chaosctl.support.grouping import first_of_each
@@ -62,7 +63,7 @@ class RecordIndex:
 
     def owner_of(self, value: object) -> RecordHistory | None:
         """Return the record to which a client wrote this value, if any did."""
-        return self.by_value.get(value) if type(value) is int else None
+        return self.by_value.get(hashable(value))
 
 
 def id_in(create: Call) -> int | str:
