@@ -51,6 +51,7 @@ The files
     rules/                   what is wrong
         invariants.py        all that must hold, each with its sentence for the report
         race_invariants.py   what must hold after a race too
+        abandoned_keys.py    whether a key without an expiry keeps later requests out
         topics.py            which invariants apply to a trial
         anomalies.py         what a violated invariant returns
         diagnosis.py         the kind of an anomaly, and whether it is proven, in doubt or a question

@@ -118,6 +118,8 @@ class Outage(FrozenRecord, frozen=True, kw_only=True):
     did_restart_help: bool
     is_proven: bool
     """Whether chaosctl waited so long that a healthy application would have worked again."""
+    has_failed_request: bool = False
+    """Whether the last probe itself failed or was rejected, as opposed to its background work being late."""
     changes: list[Change] | None = None
     """The trial's changes before the restart. They are set only if its own work needed that restart to finish."""
 

@@ -49,6 +49,7 @@ class Probes:
         # because the late work of its probes could mix with those changes.
         self._observed_run: ObservedRun | None = None
         self._request_to_read = trial.requests[0] if trial and _ends_cleanly(trial, harness.reference) else None
+        self._has_failed_request = False  # In the latest round.
         self._trial = trial
         self._harness = harness
         self._client = harness.client
@@ -68,13 +69,17 @@ class Probes:
         unserved = await recovery.find_outage(self._unserved_after, timeout_ns)
         if not unserved:
             return ProbeResult(None, self._observed_run)
+        has_failed_request = self._has_failed_request
         # `find_outage` has given up and restarted the programs, so we probe them once more.
         did_restart_help = not await self._unserved_after(recovery.work_timeout_ns)
         await self.let_backlog_drain()
         failure = unserved[0]
         what = f"{failure.node} remained unavailable for {failure.kind}: {failure.error}."
         is_proven = failure.is_required and not is_hasty
-        return ProbeResult(Outage(what=what, did_restart_help=did_restart_help, is_proven=is_proven))
+        outage = Outage(
+            what=what, did_restart_help=did_restart_help, is_proven=is_proven, has_failed_request=has_failed_request
+        )
+        return ProbeResult(outage)
 
     async def _unserved_after(self, timeout_ns: int) -> list[UnavailableOperation]:
         """Send rounds of probes until all pass. Return the failures that remain at the timeout.
@@ -115,6 +120,7 @@ class Probes:
     async def _send_round(self, step_timeout_ns: int) -> list[UnavailableOperation]:
         """Probe each scenario, and return how they fail."""
         unserved = []
+        self._has_failed_request = False
         for step in self._last_steps:
             replica_count = max(len(self._client.replicas_of(each.program)) for each in step.scenario.steps)
             try:
@@ -122,6 +128,7 @@ class Probes:
                     if run := await self._probe(step, replica, WorkWait(step_timeout_ns, must_finish=True)):
                         self._observed_run = run
             except Diverged as error:
+                self._has_failed_request |= not error.is_late_work
                 # Trials send so many requests that a healthy application may sell out.
                 may_be_healthy = error.is_late_work or error.is_refusal
                 kind = "new requests completely" if error.is_late_work else "new requests"

@@ -28,6 +28,7 @@ SymptomKind = Literal[
     "scenario fails",
     "half done",
     "stuck",
+    "stays locked",  # A key without an expiry keeps later requests out.
     "in doubt",  # A two-phase commit stays prepared.
     "hangs",
     "deadlock",

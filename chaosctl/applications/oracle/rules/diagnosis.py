@@ -134,7 +134,7 @@ def _refined_kind(kind: SymptomKind, harm: DataHarm | None, analysis: TrialAnaly
 
 def _severity(anomaly: TrialAnomaly, deviations: list[Deviation], analysis: TrialAnalysis) -> Severity:
     """Return how bad an anomaly is, by what differs. A column that only a fault changes is taken for bookkeeping."""
-    if anomaly.type.kind in ("stuck", "in doubt", "hangs"):
+    if anomaly.type.kind in ("stuck", "stays locked", "in doubt", "hangs"):
         return Severity.STUCK
     bookkeeping = columns_for_faults(anomaly.rows, analysis.reference)
     in_work = [each for each in deviations if each.column not in bookkeeping]

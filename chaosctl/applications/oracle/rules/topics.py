@@ -3,6 +3,7 @@
 from collections.abc import Callable, Iterator
 
 from chaosctl.applications.oracle.rules import invariants, race_invariants
+from chaosctl.applications.oracle.rules.abandoned_keys import no_abandoned_key_blocks
 from chaosctl.applications.oracle.rules.anomalies import TrialAnomaly
 from chaosctl.applications.oracle.rules.endings import TrialAnalysis
 from chaosctl.applications.records.trials import Trial
@@ -18,7 +19,7 @@ def topics_of(trial: Trial) -> Iterator[Topic]:
         # A two-phase commit is still open. So the data is undecided, and the transaction's locks may block any request.
         yield [invariants.no_transaction_in_doubt]
     else:
-        yield [_first_of([invariants.calls_time_out, invariants.application_recovers])]
+        yield [_first_of([invariants.calls_time_out, no_abandoned_key_blocks, invariants.application_recovers])]
         if tests_data(trial):
             yield [invariants.no_collateral_writes]
             yield [_first_of(_about_own_work(trial)), invariants.no_doubtful_abort, invariants.repeat_is_whole]

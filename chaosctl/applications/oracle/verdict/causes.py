@@ -30,6 +30,7 @@ from chaosctl.services.experiment.validation.effects import MISSING_REASON
 _SHARED_CAUSES: dict[SymptomKind, str] = {
     "lost": "missing",
     "hangs": "no timeout",
+    "stays locked": "stays locked",
     "touches others": "touches others",
 }
 """The name of the cause for each kind of symptom that often comes from shared code, such as a feed or a log.

@@ -85,7 +85,7 @@ def counted_checks(run: JudgedSearchRun) -> list[CheckResult]:
     checks = _all_checks(run.stored)
     checks.pop("changes", None)  # This check judges the trials, which the search has done itself.
     # "progress" tests that the application works again. A trial with stuck or possibly late work reports that already.
-    if is_late or any(symptom.kind in ("stuck", "hangs") or symptom.doubt for symptom in symptoms):
+    if is_late or any(symptom.kind in ("stuck", "stays locked", "hangs") or symptom.doubt for symptom in symptoms):
         checks.pop("progress", None)
     return list(checks.values())
 
