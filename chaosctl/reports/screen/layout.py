@@ -103,11 +103,11 @@ def headline_text(headline: Headline, symbols: Symbols) -> Text:
     return line
 
 
-def list_line(headline: Headline, text: str, name_width: int, symbols: Symbols) -> Text:
-    """Return the one line that stands for a screen in a list, such as "✗ isolate  36 acknowledged writes lost"."""
+def list_entry(headline: Headline, text: str, name_width: int, symbols: Symbols) -> list[Text]:
+    """Return what stands for a screen in a list, such as "✗ isolate  36 acknowledged writes lost". Nothing is cut."""
     margin = Text.assemble(_signed(headline.result, align_left(headline.name, name_width), symbols), GAP)
-    (line,) = _wrap(text, max(COLUMNS - margin.cell_len, COLUMNS // 2), symbols, limit=1) or [""]
-    return margin.append(line)
+    first, *others = _wrap(text, max(COLUMNS - margin.cell_len, COLUMNS // 2), symbols, sys.maxsize) or [""]
+    return [Text.assemble(margin, first), *(Text(" " * margin.cell_len + other) for other in others)]
 
 
 def _signed(result: Verdict | None, text: str, symbols: Symbols) -> Text:
