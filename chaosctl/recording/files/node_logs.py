@@ -34,7 +34,8 @@ MAX_READ_BYTES = MAX_BYTES + 1024
 MAX_READ_LINES = 2 * FULL_LINES
 """Per file. Only a folder that chaosctl did not write has more."""
 
-MAX_LINE_BYTES = 2000
+MAX_LINE_BYTES = 64_000
+"""A line of JSON may hold a whole stack trace, whose last line is the error."""
 
 LOG_DELAY_NS = 50 * NS_PER_MS
 """A program may log a step just after others have seen it, and its line takes a moment to reach the runner."""

@@ -8,13 +8,13 @@ violation (log_windows.py), we prefer those whose template (log_templates.py) is
 first fault. Only a line that accompanies failed requests even without a fault ranks higher.
 """
 
-import json
 import re
 from collections import Counter, defaultdict
 from typing import NamedTuple
 
 from chaosctl.recording.event_types.runner import Ready, Started
 from chaosctl.recording.events import events_of
+from chaosctl.recording.files.log_entries import message_of
 from chaosctl.recording.files.node_logs import DROPPED_PREFIX, LOG_DELAY_NS, LogLine
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.recording import Recording
@@ -181,28 +181,3 @@ def _start_spans(recording: Recording) -> dict[str, list[Span]]:
             started_ns, _ = spans[event.node][-1]
             spans[event.node][-1] = (started_ns, event.time + LOG_DELAY_NS)
     return spans
-
-
-TIMESTAMP = re.compile(
-    r"(?:\b(?:time|ts)=)?[\[\"]?(?:\d{4}[-/]\d\d[-/]\d\d[T ]+|\d\d[ /]\w{3}[ /]\d{4}[ :])?"
-    r"\d\d?:\d\d:\d\d(?:[.,]\d+)?(?:Z| ?[-+]\d\d:?\d\d| UTC)?[\]\"]? ?"
-)
-
-MAX_TIMESTAMP_COLUMN = 12
-"""A time further to the right is part of the message."""
-
-
-def message_of(text: str) -> str:
-    """Return a line without its own timestamp, and a line of JSON with its message first, so that it fits a row."""
-    try:
-        fields = json.loads(text)
-    except (ValueError, RecursionError):
-        fields = None
-    if isinstance(fields, dict) and ("msg" in fields or "message" in fields):
-        key = "msg" if "msg" in fields else "message"
-        others = (f"{name}={value}" for name, value in fields.items() if name not in (key, "time", "ts", "timestamp"))
-        return " ".join([str(fields[key]), *others])
-    stamp = TIMESTAMP.search(text)
-    if stamp and stamp.start() <= MAX_TIMESTAMP_COLUMN and stamp.end() < len(text):
-        text = f"{text[: stamp.start()].rstrip()} {text[stamp.end() :]}"
-    return text.strip()

@@ -35,6 +35,7 @@ MIN_VARIANTS = 6
 MAX_COMPARED_TEMPLATES = 5000
 
 MAX_TEMPLATE_WORDS = 40
+MAX_TEMPLATE_CHARS = 2000
 
 WORD = re.compile(r"[\w/#]+")
 
@@ -65,7 +66,7 @@ class TemplatedLogs(NamedTuple):
 def templated_logs_of(run: StoredRun) -> TemplatedLogs:
     if templated_logs_of not in run.recording.cache:
         lines = read_node_logs(run)
-        templates = _templates_of(lines)
+        templates = templates_of(line.text for line in lines)
         by_template = defaultdict(list)
         for line, template in zip(lines, templates, strict=True):
             by_template[template].append(line)
@@ -106,7 +107,7 @@ def _has_failed_in_program(call: Call) -> bool:
     return has_arrived and not call.is_in_time
 
 
-def _templates_of(lines: Iterable[LogLine]) -> list[Template]:
+def templates_of(lines: Iterable[str]) -> list[Template]:
     """Return the template of each line: its words, with one "#" in place of consecutive numbers, IDs and paths.
 
     For example, "lost peer 10.0.0.2:80" has the template ("lost", "peer", "#").
@@ -123,7 +124,7 @@ def _templates_of(lines: Iterable[LogLine]) -> list[Template]:
                 words.append("#")
         return tuple(words)
 
-    templates = [words_of(REQUEST.sub("#", line.text).translate(DIGITS_AS_HASH)) for line in lines]
+    templates = [words_of(REQUEST.sub("#", line[:MAX_TEMPLATE_CHARS]).translate(DIGITS_AS_HASH)) for line in lines]
     generalized = _generalize(templates)
     return [generalized.get(words, words) for words in templates]
 

@@ -12,6 +12,9 @@ STRIP_CELLS = 48
 DETAIL = "Detail"
 """The label of the notes that only a whole report shows."""
 
+LOGGED = "Logged"
+"""The label of the note that quotes the error of a program."""
+
 PER_YEAR = "per year"
 
 

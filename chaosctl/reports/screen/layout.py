@@ -13,6 +13,7 @@ from rich.text import Text
 
 from chaosctl.recording.files.verdict_document import Verdict
 from chaosctl.reports.screen.blocks import (
+    LOGGED,
     STRIP_CELLS,
     GateLine,
     Headline,
@@ -69,7 +70,8 @@ def screen_lines(screen: Screen, symbols: Symbols, *, is_whole: bool = False) ->
         list(_table_blocks(screen.table, name_width, symbols)) if screen.table else [],
         list(_matrix_lines(screen.matrix, symbols)) if screen.matrix else [],
     ]
-    last_lines = list(_last_lines(screen, symbols, is_whole=is_whole))
+    taken_rows = 1 + ANSWER_LINES + sum(map(len, [*blocks, screen.steps, screen.next_steps]))
+    last_lines = list(_last_lines(screen, symbols, _note_lines(screen, ROWS - taken_rows), is_whole=is_whole))
     free_rows = sys.maxsize if is_whole else ROWS - 1 - sum(map(len, [*blocks, screen.steps, last_lines]))
     answer = _answer_lines(screen.answer, symbols, limit=max(ANSWER_LINES, free_rows))
     steps = _step_lines(screen.steps, symbols, free_rows - len(answer))
@@ -240,9 +242,19 @@ def _step_lines(steps: Sequence[StepLine], symbols: Symbols, free_rows: int) -> 
     return lines
 
 
-def _last_lines(screen: Screen, symbols: Symbols, *, is_whole: bool) -> Iterator[Text]:
+def _note_lines(screen: Screen, free_rows: int) -> int:
+    """Return how many lines the notes of a short screen get. A quoted error displaces others only on a full screen."""
+    if screen.matrix:  # They say what a matrix leaves out.
+        return sys.maxsize
+    if any(note.label == LOGGED for note in screen.notes):
+        return max(MAX_NOTE_LINES, min(2 * MAX_NOTE_LINES, free_rows))
+    return MAX_NOTE_LINES
+
+
+def _last_lines(screen: Screen, symbols: Symbols, note_lines: int, *, is_whole: bool) -> Iterator[Text]:
     """Yield the first notes and the commands, whose labels share a column."""
-    note_lines = sys.maxsize if is_whole or screen.matrix else MAX_NOTE_LINES  # They say what a matrix leaves out.
+    if is_whole:
+        note_lines = sys.maxsize
     notes = screen.notes if is_whole else screen.main_notes[:note_lines]
     entries: list[NoteLine | NextCommand] = [*notes, *screen.next_steps]
     width = max((text_width(entry.label) for entry in entries), default=0)

@@ -1,5 +1,6 @@
 """The notes of a run: what the user could not know from the other blocks.
 
+    Logged    api-1 and api-2, 212 times: psycopg_pool.PoolClosed: the pool is already closed
     Trouble   3 requests failed at startup: IndexError: the value does not fit
     Untested  power cut, pause, delay and failover
     Adapted   rate 20/s instead of 100/s, because of the regions
@@ -39,9 +40,9 @@ from chaosctl.reports.details.limits import (
     untested_notes,
 )
 from chaosctl.reports.details.rejections import rejections_note, undeclared_status_hints
-from chaosctl.reports.screen.blocks import DETAIL, NoteLine
+from chaosctl.reports.screen.blocks import DETAIL, LOGGED, NoteLine
 from chaosctl.reports.screen.commands import commands_of
-from chaosctl.reports.screen.trouble import node_problems, troubles_of
+from chaosctl.reports.screen.trouble import logged_error, node_problems, troubles_of
 from chaosctl.reports.screen.why import why_notes
 from chaosctl.reports.timeline.outage_words import outage_text
 from chaosctl.reports.timeline.shown_outages import length_of, listed_outages, longest_outage
@@ -62,6 +63,7 @@ def notes_of(run: StoredRun) -> list[NoteLine]:
         return _labelled("Trouble", node_problems(run))
     adapted = _labelled("Adapted", _adaptations(recording))
     notes = [
+        *_labelled(LOGGED, [logged_error(run)]),
         *why_notes(run),
         *_notes_on_verdict(run, verdict),
         *_labelled("Trouble", troubles_of(run, verdict)),

@@ -24,17 +24,18 @@ from chaosctl.faults.node_faults import Crash
 from chaosctl.faults.wording import name_nodes
 from chaosctl.recording.calls import Call
 from chaosctl.recording.event_types.consensus import CommandRejected
-from chaosctl.recording.event_types.runner import Killed, LimitReached, PastNetwork, Problem, StepRepeated
+from chaosctl.recording.event_types.runner import Died, Killed, LimitReached, PastNetwork, Problem, StepRepeated
 from chaosctl.recording.events import events_of
 from chaosctl.recording.files.folder import read_log_tail, safe_join
-from chaosctl.recording.files.node_logs import LOG_DELAY_NS, has_timed_logs, read_node_logs
+from chaosctl.recording.files.node_logs import LOG_DELAY_NS, has_timed_logs
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.files.verdict_document import Verdict, VerdictDocument
 from chaosctl.recording.recording import Recording
-from chaosctl.recording.spans import merge_spans, overlapping_spans
+from chaosctl.recording.spans import merge_spans
 from chaosctl.reports.details.anomalies import failed_checks
 from chaosctl.reports.details.failed_requests import failures_without_fault
-from chaosctl.reports.details.log_quotes import STACK_FRAME, message_of
+from chaosctl.reports.details.log_quotes import STACK_FRAME
+from chaosctl.reports.details.new_errors import error_logged_during, new_error_of
 from chaosctl.reports.details.rejections import refused_503_hint, server_error_note
 from chaosctl.reports.details.slowness import lasting_slowness
 from chaosctl.reports.details.tables import overall_value
@@ -47,8 +48,8 @@ from chaosctl.support.units import to_ns
 ERROR_WORD = re.compile(r"error|exception|panic|fatal|abort|killed", re.IGNORECASE)
 """Selects the line of a log to quote. It decides nothing."""
 
-MAX_QUOTE_CHARS = 90
-"""With the words before it, a quote fits two lines."""
+MAX_QUOTE_CHARS = 600
+"""A short screen cuts a quote to the rows that it has, and a whole one shows all of this."""
 
 
 def troubles_of(run: StoredRun, verdict: VerdictDocument) -> Iterator[str]:
@@ -114,15 +115,25 @@ def _failed_requests(run: StoredRun) -> str:
 def _error_logged_during(run: StoredRun, calls: Sequence[Call]) -> str:
     # Both rows of a request of the preflight have the time 0, and `waited` tells how much earlier they were.
     spans = merge_spans((call.due_ns, call.ended_ns - call.last.waited + LOG_DELAY_NS) for call in calls)
-    errors: Counter[str] = Counter()
-    for line in read_node_logs(run):
-        if overlapping_spans(spans, (line.time, line.time + 1)) and _is_error(line.text):
-            errors[message_of(line.text)] += 1
-    return max(reversed(errors), key=errors.__getitem__, default="")  # An exception follows the line that announces it.
+    error = error_logged_during(run, spans)
+    return error.text if error else ""
+
+
+def logged_error(run: StoredRun) -> str:
+    """Return the error that may explain a failure, unless the screen quotes it anyway, as the cause of an exit does."""
+    error = new_error_of(run)
+    if error is None:
+        return ""
+    quote = shorten(error.text, MAX_QUOTE_CHARS)
+    exits = (event.why for event in events_of(run.recording, Died))
+    if any(quote in text for text in (_failed_requests(run), *exits)):
+        return ""
+    times = f"{error.times:,} times" if error.times > 1 else ""
+    return f"{join_nonempty(', ', name_nodes(error.nodes), times)}: {quote}"
 
 
 def _error_of_a_suspect(run: StoredRun, verdict: VerdictDocument) -> str:
-    """Return the last error of a program in the evidence. If logs have times, `log_quotes.py` has better lines."""
+    """Return the last error of a program in the evidence. If logs have times, `new_errors.py` has a better one."""
     if verdict.verdict is Verdict.PASS or run.recording.info.subject_kind == "pattern" or has_timed_logs(run):
         return ""
     suspects = {evidence.node for check in verdict.checks.values() for evidence in check.evidence}

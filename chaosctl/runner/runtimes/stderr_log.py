@@ -6,12 +6,15 @@ of `chaosctl.support.errors`.
 """
 
 import re
+from collections import Counter
 from itertools import pairwise
 from pathlib import Path
 from typing import NamedTuple
 
 import msgspec
 
+from chaosctl.recording.files.log_entries import log_entries
+from chaosctl.recording.files.node_logs import LogLine
 from chaosctl.support.errors import (
     ADAPTER_EXIT_PREFIX,
     BUG_PREFIX,
@@ -48,16 +51,20 @@ ERROR_WORD = re.compile(r"(error|exception|panic|panicked|fatal|command not foun
 ANNOUNCEMENT = re.compile(r"Traceback \(most recent call last\):$|thread .* panicked at .*:$|\^+$")
 """In Python, Rust and Node.js, the next message after such a line is the error, whatever its words."""
 
+NUMBER = re.compile(r"\d+")
+
 PREAMBLE = re.compile(r'^(?:Exception in thread ".*?" |Caused by: )')
 """What Java prints before an exception."""
 
 
 class StderrExcerpt(NamedTuple):
-    """Two lines of a log, which may be the same. Both are empty if the log is."""
+    """Some lines of a log, which may be the same. All are empty if the log is."""
 
     cause: str = ""
     """The last error, or else simply the node's last message."""
     last: str = ""
+    error_of_service: str = ""
+    """If an adapter has given up on its service, which ends the log: the error that the service logged most."""
 
 
 def excerpt_of(text: str) -> StderrExcerpt:
@@ -65,7 +72,8 @@ def excerpt_of(text: str) -> StderrExcerpt:
     lines = [line for line in GROUP_MARGIN.sub("", text).splitlines() if line.strip()]
     if not lines:
         return StderrExcerpt()
-    return StderrExcerpt(cause=_shorten(_likely_cause(lines)), last=_shorten(lines[-1]))
+    error = _most_frequent_error(text) if lines[-1].startswith(ADAPTER_EXIT_PREFIX) else ""
+    return StderrExcerpt(_shorten(_likely_cause(lines)), last=_shorten(lines[-1]), error_of_service=_shorten(error))
 
 
 def read_excerpt(path: Path, offset: int) -> StderrExcerpt:
@@ -115,6 +123,14 @@ class NodeStderr(msgspec.Struct, frozen=True):
 
 def _shorten(line: str) -> str:
     return line.strip()[:MAX_LINE_CHARS]
+
+
+def _most_frequent_error(text: str) -> str:
+    """Return the error that a log has most often apart from its numbers, without the stack, or ""."""
+    lines = (LogLine(0, "", line.expandtabs(4)) for line in text.splitlines() if line.strip())
+    errors = [entry.text for entry in log_entries(lines) if entry.is_error]
+    counts = Counter(NUMBER.sub("", error) for error in errors)
+    return max(reversed(errors), key=lambda error: counts[NUMBER.sub("", error)], default="")
 
 
 def _likely_cause(lines: list[str]) -> str:

@@ -49,3 +49,9 @@ def test_the_cause_of_a_python_program_is_its_exception(cause):
 
 def test_an_error_that_the_program_has_long_survived_is_not_the_cause():
     assert excerpt_of(EARLIER_LINES + 100 * "served a request\n" + "giving up\n").cause == "giving up"
+
+
+def test_the_error_of_a_service_that_never_got_ready_is_found_above_its_stacks():
+    stack = "Error: the index is damaged\n" + "    at open (/app/index.js:3:9)\n" * 10
+    log = f"{stack * 3}ERROR interrupted\nchaosctl: the service was not ready after 8 s: status 503\n"
+    assert excerpt_of(log).error_of_service == "Error: the index is damaged"
