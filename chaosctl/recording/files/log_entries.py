@@ -32,7 +32,8 @@ LEVEL = re.compile(
 CALM_LEVELS = ("trace", "debug", "info", "notice")
 ERROR_LEVELS = ("err", "severe", "crit", "fatal", "panic")
 ERROR_WORD = re.compile(
-    r"(?:error|exception)\b|\b(?:err|panic(?:ked)?|fatal|fail(?:ed|ure)|cannot|could not|unable to|refused)\b",
+    r"(?:error|exception)\b"
+    r"|\b(?:err|panic(?:ked)?|fatal|fail(?:ed|ure)|cannot|could not|unable to|refused|unavailable|timed out)\b",
     re.IGNORECASE,
 )
 
@@ -72,6 +73,12 @@ class LogEntry(NamedTuple):
     has_stack: bool = False
     cause: str = ""
     """The innermost exception, if the `message` wraps another one."""
+    level: str = ""
+    """In lower case, or "" if the entry has none."""
+
+    @property
+    def is_informational(self) -> bool:
+        return not self.is_error and self.level.startswith(CALM_LEVELS)
 
     @property
     def text(self) -> str:
@@ -107,7 +114,9 @@ class _Reader:
         if line.text.startswith((ADAPTER_EXIT_PREFIX, SERVICE_EXIT_PREFIX)) or _is_access_line(line.text):
             return
         if not (self._read_python(line) or self._read_other_stack(line) or self._continues_exception(line)):
-            self.entries.append(LogEntry(line.time, line.node, message_of(line.text), _is_error(line.text)))
+            level = _level_of(line.text)
+            is_error = _is_error(line.text, level)
+            self.entries.append(LogEntry(line.time, line.node, message_of(line.text), is_error, level=level))
             self._unstacked_count += 1
 
     def _read_python(self, line: LogLine) -> bool:
@@ -189,12 +198,15 @@ def _is_access_line(text: str) -> bool:
     return found is not None and ": " not in text[found.end() :]
 
 
-def _is_error(text: str, level: str = "") -> bool:
-    if not level and (found := LEVEL.search(text)):
-        level = found["upper"] or found["lower"]
-    if level.lower().startswith(CALM_LEVELS):
+def _level_of(text: str) -> str:
+    found = LEVEL.search(text)
+    return (found["upper"] or found["lower"]).lower() if found else ""
+
+
+def _is_error(text: str, level: str) -> bool:
+    if level.startswith(CALM_LEVELS):
         return False
-    return level.lower().startswith(ERROR_LEVELS) or bool(ERROR_WORD.search(text))
+    return level.startswith(ERROR_LEVELS) or bool(ERROR_WORD.search(text))
 
 
 def _json_entry(line: LogLine) -> LogEntry | None:
@@ -211,11 +223,11 @@ def _json_entry(line: LogLine) -> LogEntry | None:
         text = error or line.text[:MAX_CHARS]
     else:
         text = message if error in message else f"{message}: {error}"
-    level = next(_texts_in(fields, JSON_LEVELS), "")
+    level = next(_texts_in(fields, JSON_LEVELS), "").lower()
     if isinstance(number := fields.get("level"), int):
         level = PINO_LEVELS.get(number, "")
     is_error = _is_error(f"error {text}" if error else message, level)
-    return LogEntry(line.time, line.node, text, is_error, has_stack=bool(error))
+    return LogEntry(line.time, line.node, text, is_error, has_stack=bool(error), level=level)
 
 
 def _errors_in(fields: dict[str, object]) -> Iterator[str]:

@@ -86,14 +86,30 @@ def _within(spans: Sequence[Span], groups: Iterable[Repeats]) -> list[Repeats]:
 def _most_logged(groups: list[Repeats]) -> LoggedError | None:
     """Return the most frequent error. Of equally frequent ones, an exception says most, and a cause comes first.
 
-    Not every program marks its errors. So if none is marked, a message that it keeps repeating counts as one.
+    Not every program marks its errors: Python prints no level unless it is configured to. So a message that is
+    repeated counts too, unless its level is INFO or lower, or it only accompanies an error, as "retrying" does.
     """
-    errors = [repeats for repeats in groups if repeats[0].is_error]
-    candidates = errors or [repeats for repeats in groups if len(repeats) > MAX_RARE_COUNT]
+    error = max((repeats for repeats in groups if repeats[0].is_error), key=_weight, default=[])
+    candidates = [error] if error else []
+    for repeats in groups:
+        is_unmarked = not (repeats[0].is_error or repeats[0].is_informational)
+        if is_unmarked and _count_apart_from(error, repeats) > max(MAX_RARE_COUNT, len(error)):
+            candidates.append(repeats)
     if not candidates:
         return None
-    most = max(candidates, key=lambda repeats: (len(repeats), repeats[0].has_stack, -repeats[0].time_ns))
+    most = max(candidates, key=_weight)
     return LoggedError(most[0].text, len(most), sorted({entry.node for entry in most}))
+
+
+def _weight(repeats: Repeats) -> tuple[int, bool, int]:
+    return len(repeats), repeats[0].has_stack, -repeats[0].time_ns
+
+
+def _count_apart_from(error: Repeats, repeats: Repeats) -> int:
+    """Return how many of the `repeats` came before or after the time in which this error kept being logged."""
+    if len(error) <= MAX_RARE_COUNT:
+        return len(repeats)
+    return sum(not error[0].time_ns <= entry.time_ns <= error[-1].time_ns for entry in repeats)
 
 
 def _repeats_of_programs(run: StoredRun) -> list[Repeats]:

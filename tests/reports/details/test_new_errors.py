@@ -139,7 +139,18 @@ def test_the_replicas_of_a_program_count_together_and_the_quote_fits_the_screen(
 
 @pytest.mark.parametrize("line", [ACCESS, "INFO checkpoint written, errors=0", '  File "errors.py", line 1, in fail'])
 def test_what_is_no_error_is_not_quoted(store, line):
-    assert quotes(logged(store, entries(line, "", [3000, 3100]))) == []
+    assert quotes(logged(store, entries(line, "", range(3000, 3900, 100)))) == []
+
+
+def test_a_lasting_message_without_a_level_outranks_an_error_that_has_stopped(store):
+    brief = entries("OperationalError: connection lost", "", range(2000, 2500, 100))
+    lasting = entries("the pool is already closed", "", range(3000, 3900, 100))
+    assert quotes(logged(store, [*brief, *lasting])) == ["n1, 9 times: the pool is already closed"]
+
+
+def test_a_message_that_only_accompanies_an_error_is_not_quoted(store):
+    lines = entries("WARNING retrying\nWARNING retrying\nERROR no connection", "", range(3000, 3900, 100))
+    assert quotes(logged(store, lines)) == ["n1, 9 times: ERROR no connection"]
 
 
 def test_a_node_that_never_gets_ready_has_its_own_error_quoted(store):
