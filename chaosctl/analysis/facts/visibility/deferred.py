@@ -7,8 +7,9 @@ first read that shows it does, and from then on it is a write like any other:
                      not stale         shows it    stale
 
 The response is still a promise, so the last final reads must show the write, unless another one may have replaced it.
-If they do not, it is `pending`. It is lost once every node serves, and `recovery_timeout` has passed in which the final
-reads have shown no further deferred write. So a service that is still working off its queue has lost nothing.
+If they do not, it is `pending`. It is lost once every node serves, the final reads have gone on for `recovery_timeout`,
+and they have shown no further deferred write for half that time. So a service that is still working off its queue has
+lost nothing.
 """
 
 from collections.abc import Callable, Iterable
@@ -94,11 +95,14 @@ def deferred_due_ns(recording: Recording, visibility: Visibility) -> int:
     finals = [read for read in visibility.reads if read.call.invoked.final]
     deferred = _deferred_writes(visibility)
     calls = [write.call for write in deferred]
-    calls += [write.shown_by for write in deferred if write.shown_by]
     calls += [read.call for read in finals[:1]]
+    advances = [write.shown_by for write in deferred if write.shown_by]
     if visibility.is_guess and finals:  # A sum shows a further add by being the highest so far.
-        calls.append(max(finals, key=attrgetter("values")).call)
-    return max((call.ended_ns for call in calls), default=0) + recording.info.timing.recovery_timeout_ns
+        advances.append(max(finals, key=attrgetter("values")).call)
+    timeout_ns = recording.info.timing.recovery_timeout_ns
+    start_ns = max((call.ended_ns for call in calls), default=0)
+    advance_ns = max((call.ended_ns for call in advances), default=0)
+    return max(start_ns + timeout_ns, advance_ns + timeout_ns // 2)
 
 
 def _deferred_writes(visibility: Visibility) -> set[Write]:

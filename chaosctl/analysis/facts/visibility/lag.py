@@ -20,7 +20,7 @@ from chaosctl.analysis.facts.visibility.accesses import Read, Visibility, Write
 from chaosctl.recording.recording import Recording
 from chaosctl.recording.records import BEFORE_FIRST_ROW
 from chaosctl.support.grouping import grouped
-from chaosctl.support.units import NS_PER_S
+from chaosctl.support.units import END_OF_TIME, NS_PER_S
 
 DEFAULT_SETTLE_NS = NS_PER_S
 """The settle time of a system that declares none. A healthy replica on the same machine needs far less."""
@@ -32,9 +32,17 @@ def settle_time_ns(recording: Recording, lag_ns: int = 0) -> int:
 
 
 def longest_lag_ns(recording: Recording, visibility: Visibility) -> int:
-    """Return the lag of a service, and 0 for other subjects. `recovery_timeout` bounds it, as it does every wait."""
-    lag_ns = max((delay.length_ns for delay in _delays(recording, visibility)), default=0)
-    return min(lag_ns, recording.info.timing.recovery_timeout_ns)
+    """Return the lag of a service, and 0 for other subjects.
+
+    `recovery_timeout` bounds it, as it does every wait. But if writes came even later to the final reads, the service
+    was still catching up when that wait ended.
+    """
+    lag_ns = 0
+    for delay in _delays(recording, visibility):
+        has_ended_under_load = delay.until_ns < recording.info.end_ns
+        limit_ns = recording.info.timing.recovery_timeout_ns if has_ended_under_load else END_OF_TIME
+        lag_ns = max(lag_ns, min(delay.length_ns, limit_ns))
+    return lag_ns
 
 
 def are_reads_frozen(recording: Recording, visibility: Visibility) -> bool:
