@@ -15,7 +15,7 @@ from chaosctl.runner.workloads.workload import Invocation
 
 @pytest.mark.parametrize("stuck", [[], ["2"]])
 def test_only_a_key_without_any_answer_is_unserved(stuck):
-    workload = Mock(kind_of=lambda call: call.f, keys_of=lambda call: [call.value], exhaustible=())
+    workload = Mock(kind_of=lambda call: call.f, keys_of=lambda call: [call.value], exhaustible=(), operations=())
     health = Health(workload, MustServe.EVERY_NODE, is_removed=lambda _node: False)
     now_ns = 0
 
@@ -39,7 +39,7 @@ def test_only_a_key_without_any_answer_is_unserved(stuck):
 @pytest.mark.rows(quick=2)
 @pytest.mark.parametrize(("first_round_with_write", "unserved"), [(0, ["write"]), (5, ["write"]), (1000, [])])
 def test_an_old_failure_counts_only_if_a_probe_repeats_it(first_round_with_write, unserved):
-    workload = Mock(kind_of=lambda call: call.f, keys_of=lambda _call: [], exhaustible=())
+    workload = Mock(kind_of=lambda call: call.f, keys_of=lambda _call: [], exhaustible=(), operations=())
     workload.next = lambda *_: Invocation("write" if len(rounds) >= first_round_with_write else "read", 1)
     health = Health(workload, MustServe.EVERY_NODE, is_removed=lambda _node: False)
     rounds = []
@@ -60,7 +60,7 @@ def test_an_old_failure_counts_only_if_a_probe_repeats_it(first_round_with_write
 @pytest.mark.parametrize(("leader", "unserved"), [("n2", []), (None, ["n1", "n2"])])
 def test_a_key_that_a_follower_rejects_is_tried_at_the_other_nodes(leader, unserved):
     workload = Mock(kind_of=lambda call: call.f, keys_of=lambda call: [call.value], probe_key=Invocation)
-    workload.configure_mock(nodes=["n1", "n2"], exhaustible=())
+    workload.configure_mock(nodes=["n1", "n2"], exhaustible=(), operations=())
     health = Health(workload, MustServe.EVERY_NODE_OR_LEADER, is_removed=lambda _node: False)
     rounds = []
 
@@ -76,3 +76,35 @@ def test_a_key_that_a_follower_rejects_is_tried_at_the_other_nodes(leader, unser
     prober = Prober(health, Mock(send_probe=send), workload, Mock(now_ns=lambda: len(rounds)), Random(0), finish_round)
 
     assert [failure.node for failure in trio.run(prober.probe_keys, 3)] == unserved
+
+
+@pytest.mark.parametrize("stuck", [set(), {2}, set(range(400))], ids=["none", "one", "all"])
+def test_keys_that_recover_do_not_prolong_the_wait_and_unprobed_ones_do_not_count(stuck):
+    workload = Mock(
+        kind_of=lambda call: call.f,
+        keys_of=lambda call: [call.value],
+        probe_key=Invocation,
+        exhaustible=(),
+        operations=(),
+    )
+    health = Health(workload, MustServe.EVERY_NODE, is_removed=lambda _node: False)
+    rounds, probed = [], set()
+
+    def report(key, outcome):
+        row = Operation(index=0, time=len(rounds), process=0, type=outcome, f="read")
+        health.saw_outcome(Invocation("read", key), "n1", 0, row)
+
+    def send(call, _node):
+        probed.add(call.value)
+        report(call.value, "fail" if call.value in stuck else "ok")
+
+    async def finish_round(pause_ns):
+        rounds.append(pause_ns)
+
+    for key in range(400):
+        report(key, "ok")
+        report(key, "fail")
+    prober = Prober(health, Mock(send_probe=send), workload, Mock(now_ns=lambda: len(rounds)), Random(0), finish_round)
+
+    assert {int(failure.key) for failure in trio.run(prober.probe_keys, 10)} == stuck & probed
+    assert len(rounds) == 10

@@ -1,8 +1,12 @@
-"""Paces chaosctl's own requests, so that they leave a service's rate limit to the load.
+"""Paces chaosctl's own requests, so that they neither overload a service nor use up its rate limit.
 
 Our *own* requests are all that the user has not asked for: the preflight, probes, races, read-backs, repeats and final
-reads. Each goes through `Pacer.submit`, which sends it at once until the service responds with 429. From then on, their
-rate follows TCP's congestion control (RFC 5681):
+reads. Each goes through `Pacer.submit`, which has two limits.
+
+A node of a service has at most `MAX_IN_FLIGHT` of them at a time, and the others wait. Each node has a bound of its
+own, so that one that hangs holds up no probe of another.
+
+Once the service has responded with 429, their rate also follows TCP's congestion control (RFC 5681):
 
     a 429                       nothing is sent until `Retry-After` has passed, and the rate is halved
     a success under load        the rate grows by about 1/s in each second, since the next 429 may hit the load
@@ -11,12 +15,16 @@ rate follows TCP's congestion control (RFC 5681):
 The load itself is never paced, because its users would not wait either.
 """
 
-from collections import deque
+from collections import Counter, defaultdict, deque
 from collections.abc import Callable
+from functools import partial
 
 from chaosctl.runner.routes import Route
 from chaosctl.runner.runtimes.runtime import Runtime
 from chaosctl.support.units import NS_PER_S
+
+MAX_IN_FLIGHT = 8
+"""Own requests at one node of a service. That is two rounds of probes, as one may still hang when the next is due."""
 
 MIN_RATE = 5.0
 """Requests per second between two waits. It only keeps a run short: a lower limit makes us wait more often."""
@@ -37,11 +45,20 @@ class Pacer:
         self._hold_end_ns = 0
         self._served_ns: deque[int] = deque()  # When our own requests were served, within the last second.
         self._hopeless_route: Route | None = None  # It has outlasted our patience, and has not been served since.
+        self._earlier_waits_ns = 0
+        self._in_flight: Counter[str] = Counter()  # By node.
+        self._blocked: defaultdict[str, deque[Callable[[], None]]] = defaultdict(deque)  # Their node has no place.
 
+        self.max_in_flight: int | None = None
+        """The bound for each node. Only a service has one."""
         self.patience_ns = 0
         """Bounds each wait, and how long one request is sent again, because `Retry-After` is untrusted."""
-        self.waited_ns = 0
-        """For how long, in all, some request has waited."""
+
+    @property
+    def waited_ns(self) -> int:
+        """For how long, in all, some request has waited for the rate limit."""
+        current_ns = self._runtime.now_ns() - self._waiting_since_ns if self._waiting else 0
+        return self._earlier_waits_ns + current_ns
 
     @property
     def is_slowed(self) -> bool:
@@ -49,7 +66,7 @@ class Pacer:
 
     @property
     def is_idle(self) -> bool:
-        return not self._waiting
+        return not self._waiting and not any(self._blocked.values())
 
     @property
     def is_holding(self) -> bool:
@@ -61,15 +78,29 @@ class Pacer:
         """Whether a request that is optional may be added."""
         return len(self._waiting) < MAX_WAITING and not self.is_holding
 
-    def submit(self, send: Callable[[], None]) -> None:
-        """Call `send` as soon as the pace permits, in the order of submission."""
+    def is_full(self, node: str) -> bool:
+        """Return whether a further request would have to wait until one at this node has ended."""
+        return self.max_in_flight is not None and self._in_flight[node] >= self.max_in_flight
+
+    def submit(self, send: Callable[[], None], node: str | None) -> None:
+        """Call `send` when both limits permit, in the order of submission. Without a node, only the rate counts."""
+        send_when_free = partial(self._send_when_free, send, node)
         if self._rate is None:
-            send()
+            send_when_free()
             return
-        self._waiting.append(send)
+        self._waiting.append(send_when_free)
         if len(self._waiting) == 1:
             self._waiting_since_ns = self._runtime.now_ns()
             self._send_next()
+
+    def saw_sent(self, node: str) -> None:
+        self._in_flight[node] += 1
+
+    def saw_ended(self, node: str) -> None:
+        """Give the place of a request to the next one that waits for it."""
+        self._in_flight[node] -= 1
+        while self._blocked[node] and not self.is_full(node):
+            self._blocked[node].popleft()()
 
     def saw_served(self, route: Route, *, is_under_load: bool) -> None:
         """Note that one of our own requests got a result."""
@@ -100,6 +131,12 @@ class Pacer:
             self._hopeless_route = route
         return self._hopeless_route is not None
 
+    def _send_when_free(self, send: Callable[[], None], node: str | None) -> None:
+        if node is not None and self.is_full(node):
+            self._blocked[node].append(send)
+        else:
+            send()
+
     def _send_next(self) -> None:
         """Send the first request if its time has come. Exactly one timer is set for as long as any request waits."""
         assert self._rate is not None, "requests wait only after a 429"
@@ -113,7 +150,7 @@ class Pacer:
         if self._waiting:
             self._runtime.call_at(self._next_send_ns, self._send_next)
         else:
-            self.waited_ns += now_ns - self._waiting_since_ns
+            self._earlier_waits_ns += now_ns - self._waiting_since_ns
         send()
 
     def _forget_old_successes(self) -> None:

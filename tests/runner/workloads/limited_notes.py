@@ -38,6 +38,9 @@ class NotesOptions(Options, frozen=True):
     creates_until: float = 1e6
     """From then on, every create gets a 400."""
     n2_reads: str = "ok"
+    read_time: float = 0
+    broken_from: float = 1e6
+    """From then on, the first record cannot be read."""
 
 
 class Notes(Role):
@@ -57,7 +60,11 @@ class Notes(Role):
         await self.reply(create, CreateOk(id=create.value))
 
     async def on_read(self, read: Read) -> None:
-        if self.node_id == "n2" and self.options.n2_reads != "ok":
+        if self.options.read_time:
+            await self.sleep(self.options.read_time)
+        if self.now() > self.options.broken_from and read.key == min(self.created):
+            await self.reply(read, Error(code=11, http_status=500, may_move=False))
+        elif self.node_id == "n2" and self.options.n2_reads != "ok":
             is_refused = self.options.n2_reads == "refused"
             await self.reply(read, Error(code=11, http_status=0 if is_refused else 503, may_move=is_refused))
         elif not await self.is_rejected(read):
