@@ -26,7 +26,7 @@ def locating_errors(system: ServiceSystem) -> Iterator[None]:
 
 
 def _places(system: ServiceSystem) -> dict[str, str]:
-    places = {}
+    places: dict[str, str] = {}
     for name, service in system.services.items():
         table = ".".join(system.path_of(name))
         places |= {f"{table}.{key}": place for key, place in service.key_places.items()}
