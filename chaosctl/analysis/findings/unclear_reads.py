@@ -5,7 +5,6 @@ After an upgrade, that may be the new way to say that no value exists. From Grap
 without it, unless they are unclear too.
 """
 
-from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.facts.values import hashable
 from chaosctl.analysis.findings.advice import MAX_ERROR_CHARS
 from chaosctl.analysis.findings.inconclusive_reason import CoverageGap
@@ -13,6 +12,7 @@ from chaosctl.analysis.findings.result import Advice
 from chaosctl.node.messages import UNCLEAR
 from chaosctl.recording.calls import Call, calls_of
 from chaosctl.recording.recording import Recording
+from chaosctl.support.text import plural
 
 ADVICE = Advice("Name it in `missing`, or in `indeterminate` if it is an error.")
 
@@ -37,6 +37,6 @@ def why_thresholds_are_unclear(recording: Recording) -> CoverageGap | None:
 
 
 def _gap(calls: list[Call], noun: str) -> CoverageGap:
-    reason = f"{count_text(len(calls), noun)} returned no value, but a new field."
+    reason = f"{len(calls)} {plural(len(calls), noun)} returned no value, but a new field."
     response = calls[0].last.error_description.removeprefix(f"{UNCLEAR}: ")[:MAX_ERROR_CHARS]
     return CoverageGap("unclear-reads", reason, ADVICE, f"The first was {response}.", depends_on_timing=False)

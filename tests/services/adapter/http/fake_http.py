@@ -92,7 +92,7 @@ class Handler(BaseHTTPRequestHandler):
             return
         self.send_response(status)
         if status in (HTTPStatus.FOUND, HTTPStatus.TEMPORARY_REDIRECT):
-            self.send_header("Location", f"/moved{self.path}")
+            self.send_header("Location", "/moved" + self.path.removeprefix("/moved"))
         for name, value in ({"Content-Length": len(body)} | service.headers).items():
             self.send_header(name, value)
         self.end_headers()
@@ -177,3 +177,13 @@ def outcome_of(driver, operation, proofs=None):
     if reply["type"] != "error":
         return "ok"
     return "indeterminate" if reply.get(INDETERMINATE) else "failed"
+
+
+def records_driver(service, create=None, listing=None, **options):
+    write = {"body": {"id": "{key}", "text": "{value}"}, "headers": {"Key": "{id}"}}
+    operations = {
+        "create": {"method": "POST", "path": "/notes", "extract": "id"} | write | (create or {}),
+        "update": {"method": "PUT", "path": "/notes/{key}"} | write,
+        "list": {"method": "GET", "path": "/notes?size=2", "extract": "items"} | (listing or {}),
+    }
+    return service.driver(operations=operations, read={"missing": None}, has_records=True, **options)

@@ -9,7 +9,7 @@ import pytest
 from chaosctl.node.messages import ErrorCode
 from chaosctl.services.adapter.notices import NOTICES
 from chaosctl.services.deployment.proofs import Proofs
-from tests.services.adapter.http.fake_http import Handler, outcome_of, reply_of, serve
+from tests.services.adapter.http.fake_http import Handler, outcome_of, records_driver, reply_of, serve
 
 CREATE = {"type": "create", "key": 5, "value": 5}
 LIST = {"type": "list"}
@@ -37,23 +37,13 @@ def paged():
         yield service
 
 
-def driver_of(service, create=None, listing=None, **options):
-    write = {"body": {"id": "{key}", "text": "{value}"}, "headers": {"Key": "{id}"}}
-    operations = {
-        "create": {"method": "POST", "path": "/notes", "extract": "id"} | write | (create or {}),
-        "update": {"method": "PUT", "path": "/notes/{key}"} | write,
-        "list": {"method": "GET", "path": "/notes?size=2", "extract": "items"} | (listing or {}),
-    }
-    return service.driver(operations=operations, read={"missing": None}, has_records=True, **options)
-
-
 @pytest.mark.parametrize("key_prefix", [0, 42])
 @pytest.mark.parametrize(
     ("given", "segment"),
     [(7, "7"), ("7", "7"), ("007", "007"), (2**70, str(2**70)), ("a/b {key}", "a%2Fb%20%7Bkey%7D")],
 )
 def test_an_id_goes_back_as_it_came(service, given, segment, key_prefix):
-    driver = driver_of(service, key_prefix=key_prefix)
+    driver = records_driver(service, key_prefix=key_prefix)
     service.respond(201, json.dumps({"id": given}).encode())
     assert reply_of(driver, CREATE)["id"] == given
     reply_of(driver, {"type": "update", "key": given, "value": 6})
@@ -71,18 +61,18 @@ def test_an_id_goes_back_as_it_came(service, given, segment, key_prefix):
 )
 def test_an_id_comes_from_a_header_the_whole_body_or_the_client(service, extract, body, location, expected):
     service.respond(201, body, {"Location": location})
-    assert reply_of(driver_of(service, {"extract": extract}, key_prefix=42), CREATE)["id"] == expected
+    assert reply_of(records_driver(service, {"extract": extract}, key_prefix=42), CREATE)["id"] == expected
 
 
 @pytest.mark.parametrize("body", [b"{}", b'{"id": null}', b'{"id": ""}', b'{"id": true}', b'{"id": [1]}'])
 def test_a_create_without_an_id_is_indeterminate(service, body):
     service.respond(201, body)
-    assert outcome_of(driver_of(service), CREATE) == "indeterminate"
+    assert outcome_of(records_driver(service), CREATE) == "indeterminate"
 
 
 def test_only_the_attempts_of_one_write_in_one_run_share_their_id(service):
     for key_prefix, value in [(1, 5), (1, 5), (1, 6), (2, 5)]:
-        reply_of(driver_of(service, key_prefix=key_prefix), CREATE | {"value": value})
+        reply_of(records_driver(service, key_prefix=key_prefix), CREATE | {"value": value})
     first, second, *others = (UUID(request.headers["Key"]) for request in service.requests)
     assert first == second
     assert len({first, *others}) == 3
@@ -91,17 +81,17 @@ def test_only_the_attempts_of_one_write_in_one_run_share_their_id(service):
 @pytest.mark.parametrize("status", [409, 422])
 def test_a_service_may_reject_a_repeat(service, status):
     service.respond(status)
-    assert reply_of(driver_of(service, {"retries": 1}), CREATE)["code"] == ErrorCode.PRECONDITION_FAILED
+    assert reply_of(records_driver(service, {"retries": 1}), CREATE)["code"] == ErrorCode.PRECONDITION_FAILED
 
 
 @pytest.mark.parametrize("status", [404, 410])
 def test_a_lost_record_is_a_miss_even_without_missing(service, status):
     service.respond(status)
-    assert reply_of(driver_of(service), {"type": "read", "key": "a"})["code"] == ErrorCode.KEY_DOES_NOT_EXIST
+    assert reply_of(records_driver(service), {"type": "read", "key": "a"})["code"] == ErrorCode.KEY_DOES_NOT_EXIST
 
 
 def test_the_values_of_earlier_runs_are_not_listed(service):
-    driver = driver_of(service, key_prefix=42)
+    driver = records_driver(service, key_prefix=42)
     reply_of(driver, CREATE)
     sent = json.loads(service.requests[-1].body)["text"]
     service.respond(200, json.dumps({"items": [5, "x", 900_000_005, str(sent)], "node": {"value": sent}}).encode())
@@ -122,7 +112,7 @@ def test_the_values_of_earlier_runs_are_not_listed(service):
 def test_the_next_page_comes_from_the_same_node(paged, keys, pointer, headers, second_path):
     last_page = {"items": [2, 3]}, {"Link": "</1>; rel=prev"}
     paged.pages = {"/notes?size=2": ({"items": [1, 2], "next": pointer}, headers), second_path: last_page}.get
-    assert reply_of(driver_of(paged, listing=keys), LIST)["values"] == [1, 2, 2, 3]
+    assert reply_of(records_driver(paged, listing=keys), LIST)["values"] == [1, 2, 2, 3]
 
 
 @pytest.mark.parametrize(
@@ -132,7 +122,7 @@ def test_only_a_second_page_with_items_proves_next(paged, monkeypatch, path, sec
     reports = []
     monkeypatch.setattr(NOTICES, "report_second_page", lambda: reports.append(True))
     paged.pages = lambda target: ({"items": second_page} if target == "/2" else {"items": [1], "next": "/2"}, {})
-    reply_of(driver_of(paged, listing={"next": path}), LIST)
+    reply_of(records_driver(paged, listing={"next": path}), LIST)
     assert bool(reports) == is_proven
 
 
@@ -140,7 +130,7 @@ def test_only_a_second_page_with_items_proves_next(paged, monkeypatch, path, sec
 def test_a_link_to_another_server_is_not_followed_there(paged, service, start):
     link = f"{start}127.0.0.1:{service.port}/more"
     paged.pages = lambda path: ({"items": [2]} if path.endswith("/more") else {"items": [1], "next": link}, {})
-    assert reply_of(driver_of(paged, listing={"next": "next"}), LIST)["values"] == [1, 2]
+    assert reply_of(records_driver(paged, listing={"next": "next"}), LIST)["values"] == [1, 2]
     assert not service.requests
 
 
@@ -165,5 +155,5 @@ def test_a_set_is_read_across_empty_pages_and_has_a_shifted_element_once(paged):
 )
 def test_a_part_of_a_list_is_never_taken_for_the_whole(paged, page_at):
     paged.pages = lambda path: (page_at(path), {})
-    assert outcome_of(driver_of(paged, listing={"next": "next"}), LIST) != "ok"
+    assert outcome_of(records_driver(paged, listing={"next": "next"}), LIST) != "ok"
     assert len(paged.requests) <= 101

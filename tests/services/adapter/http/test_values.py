@@ -4,8 +4,7 @@ import msgspec
 import pytest
 
 from chaosctl.analysis.facts.values import is_same
-from tests.services.adapter.http.fake_http import outcome_of, reply_of, serve
-from tests.services.adapter.http.test_records import driver_of
+from tests.services.adapter.http.fake_http import outcome_of, records_driver, reply_of, serve
 from tests.services.deployment.memory_service import proofs_of_preflight
 
 READ = {"type": "read", "key": 1}
@@ -73,7 +72,7 @@ def test_another_value_is_rejected_by_both_and_recorded_as_it_came(service, sent
     ],
 )
 def test_both_agree_on_the_long_values_of_a_running_service(service, sent, is_written):
-    recorded, is_accepted = read_with(service, driver_of(service, key_prefix=10**9), sent, 100_001)
+    recorded, is_accepted = read_with(service, records_driver(service, key_prefix=10**9), sent, 100_001)
     assert (is_same(recorded, 100_001), is_accepted) == (is_written, is_written)
 
 
