@@ -353,6 +353,15 @@ class CheckResult(msgspec.Struct, frozen=True):
     stable_latency_ms: tuple[int, int] | None = None
     """The median and the longest time until all reads of a set had an element."""
 
+    # When it happened.
+    conflict_ns: tuple[int, int] | None = None
+    """When the requests that conflict were in flight, if they did the damage and later evidence only reveals it."""
+    shown_by_ns: int | None = None
+    """The end of the shortest part of the run that shows the violation, if that is known (`verdict/earliest.py`).
+
+    That part proves it, unless the result is `overdue`.
+    """
+
     def __post_init__(self) -> None:
         msgspec.structs.force_setattr(self, "claim", self.claim or self.why)
 
@@ -375,6 +384,10 @@ class CheckResult(msgspec.Struct, frozen=True):
     def about(self, kind: str, identifier: object) -> "CheckResult":
         """Return this finding with its incident, as in `about("order", 7)`."""
         return msgspec.structs.replace(self, incident=Incident(kind, str(identifier)))
+
+    def with_conflict(self, since_ns: int, until_ns: int) -> "CheckResult":
+        """Return this finding with the time of its conflicting requests. No fault outside that time is blamed."""
+        return msgspec.structs.replace(self, conflict_ns=(since_ns, until_ns))
 
     def with_comparison(self, title: str, *rows: ComparedValue) -> "CheckResult":
         """Return this finding with a table of the expected and the actual data."""
@@ -518,7 +531,7 @@ class VerdictDocument(msgspec.Struct, kw_only=True):
 
 
 class ControlRun(msgspec.Struct, frozen=True, kw_only=True):
-    """How a failed simulation ends if it is repeated without some of its faults."""
+    """How a failed simulation ends without some of its faults, or a step of a failed plan without its own."""
 
     without: tuple[str, ...]
     """The names of the faults that were left out."""
@@ -528,6 +541,8 @@ class ControlRun(msgspec.Struct, frozen=True, kw_only=True):
     """The results of the checks that had failed. A control run that did not finish has no results."""
     threshold: Verdict | None = None
     """The result of the first threshold that was missed, if no check has failed."""
+    requests: int = 0
+    """For a real program: how many requests its clients sent."""
 
 
 class DecidingRun(msgspec.Struct, frozen=True, kw_only=True):

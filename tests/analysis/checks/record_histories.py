@@ -4,6 +4,7 @@ Each clause is one operation, after all earlier ones. A record is named by the v
 
     create RECORD id=ID     update RECORD VALUE     delete RECORD
     read RECORD VALUE       final RECORD VALUE      list VALUE ...       `none` is a miss
+    midlist VALUE ...       a list before the final reads, as at a checkpoint
     crash                   a fault, between the operations around it
 
 A clause may end with an outcome (`info`, `fail`, `missing`), with `at=NODE`, or with `slow`, which makes the operation
@@ -37,7 +38,7 @@ def records_run(text: str, *, nodes: int = 1, options: dict | None = None, **inf
         numbers = [None if word == "none" else int(word) for word in words if word.isdigit() or word == "none"]
         outcome = next((OUTCOMES[word] for word in words if word in OUTCOMES), "ok")
         end_ms = begin_ms + (STEP_MS + 15 if "slow" in words else 10)
-        f = "read" if f == "final" else f
+        f = {"final": "read", "midlist": "list"}.get(f, f)
         argument, result = _argument_and_result(f, numbers, settings.get("id", ""))
         node = settings.get("at", "n1")
         run.call(f, begin_ms, end_ms, outcome, value=argument, result=result, node=node, final=is_final)

@@ -18,6 +18,7 @@ from chaosctl.analysis.facts.pages import Item, Span, may_have_unread_pages, ski
 from chaosctl.analysis.facts.phases import Phases
 from chaosctl.analysis.facts.records import RecordHistory, RecordIndex, id_in, records_of
 from chaosctl.analysis.facts.reused_ids import unjudged_records
+from chaosctl.analysis.facts.second_records import received_creates, second_records
 from chaosctl.analysis.facts.tombstones import value_found
 from chaosctl.analysis.findings.advice import too_few_final_reads, too_few_operations
 from chaosctl.analysis.findings.pages import only_first_page
@@ -69,6 +70,8 @@ def _first_clash(holders: list[tuple[RecordHistory, Call]]) -> tuple[Call, Call]
 
 
 def _record_name(record: RecordHistory) -> str:
+    if record.key is None:
+        return f"value {record.name}"
     return key_name(record.calls[0], record.key)
 
 
@@ -85,6 +88,8 @@ class _SecondEffect(NamedTuple):
 
     record: RecordHistory
     evidence: list[Evidence]
+    creates: tuple[Call, ...] = ()
+    """For a create: the attempts that may have made the two records."""
 
     @property
     def time_ns(self) -> int:
@@ -99,11 +104,15 @@ def judge_repeats(recording: Recording) -> CheckResult:
     for value, record in records.by_value.items():
         # A service may forget a request together with its record.
         attempts = [call for call in record.attempts[value] if not record.may_be_deleted_by(call)]
-        if len(attempts) < 2 or all(call.outcome != "ok" for call in attempts):
-            continue
         verb = "create" if value == record.name else "update"
+        listed = _second_in_list(recording, record) if verb == "create" else None
+        if not listed and (len(attempts) < 2 or all(call.outcome != "ok" for call in attempts)):
+            continue
         repeated[verb] += 1
-        effect = _second_record(record, attempts) if verb == "create" else _second_update(recording, record, attempts)
+        if verb == "create":
+            effect = _second_id(record, attempts) or listed
+        else:
+            effect = _second_update(recording, record, attempts)
         if effect:
             effects[verb].append(effect)
 
@@ -118,16 +127,51 @@ def judge_repeats(recording: Recording) -> CheckResult:
     ]
     first = min((each for cases in effects.values() for each in cases), key=lambda each: each.time_ns)
     why = f"A request for {_record_name(first.record)} was applied again, although it had the same {{id}}."
-    return violated(why, *first.evidence, repeated=repeated.total()).with_damage(*damages)
+    finding = violated(why, *first.evidence, repeated=repeated.total()).with_damage(*damages)
+    if not first.creates:
+        return finding
+    sent_ns = min(call.sent_ns for call in first.creates)
+    return finding.with_conflict(sent_ns, max(call.ended_ns for call in first.creates))
 
 
-def _second_record(record: RecordHistory, attempts: list[Call]) -> _SecondEffect | None:
+def _second_id(record: RecordHistory, attempts: list[Call]) -> _SecondEffect | None:
     creates = [call for call in record.creates_by_id.values() if call in attempts]
     if len(creates) < 2:
         return None
     first, second = creates[:2]
-    repeat = f"{caller_name(second)} repeated that request, and received ID {value_text(id_in(second))}"
-    return _SecondEffect(record, [_create_evidence(first), operation_evidence(second.last, repeat)])
+    repeat = f"{_repeat_text(first, second)}, and received ID {value_text(id_in(second))}"
+    return _SecondEffect(record, [_create_evidence(first), operation_evidence(second.last, repeat)], (first, second))
+
+
+def _second_in_list(recording: Recording, record: RecordHistory) -> _SecondEffect | None:
+    listing = second_records(recording).get(record)
+    if listing is None:
+        return None
+    attempts = [call for call in received_creates(record) if call.invoked.index < listing.last.index]
+    first, *repeats = attempts
+    sent = f"{caller_name(first)} sent create {record.name} to {first.node}{_ending_of(first)}"
+    evidence = [operation_evidence(first.invoked, sent)]
+    for repeat in repeats[:1]:
+        evidence.append(operation_evidence(repeat.invoked, f"{_repeat_text(first, repeat)}{_ending_of(repeat)}"))
+    evidence.append(operation_evidence(listing.last, f"{listing.node} listed two records for create {record.name}"))
+    # Any attempt may have made the second record. But a later one has only confirmed what the first two did at once.
+    is_race = bool(repeats) and _overlap(first, repeats[0])
+    return _SecondEffect(record, evidence, tuple(attempts[:2] if is_race else attempts))
+
+
+def _overlap(first: Call, second: Call) -> bool:
+    return first.invoked.index < second.last.index and second.invoked.index < first.last.index
+
+
+def _repeat_text(first: Call, repeat: Call) -> str:
+    when = "at the same time" if _overlap(first, repeat) else "again"
+    return f"{caller_name(repeat)} sent it to {repeat.node} {when}"
+
+
+def _ending_of(create: Call) -> str:
+    if create.outcome == "ok":
+        return ", with success"
+    return f", and got status {create.last.status}" if create.last.status else ", and got no response"
 
 
 def _second_update(recording: Recording, record: RecordHistory, attempts: list[Call]) -> _SecondEffect | None:
@@ -206,8 +250,10 @@ class ListMatchesReads(Check):
     The usual cause of a violation is an index or a cache that a crash leaves behind the records. Values that no client
     sent are ignored. So is the value of an indeterminate create, because no client has an ID with which to read it.
 
-    Clients list only at the end, because pages may skip and repeat records while they change. An index may lag, so they
-    repeat a wrong list for up to `recovery_timeout`.
+    A second record that a repeated create has made is no error of the list, and fails `at-most-once` instead.
+
+    Only the lists at the end decide, because pages may skip and repeat records while they change. An index may lag, so
+    clients repeat a wrong list for up to `recovery_timeout`.
 
     Unless the file has `next = false`, or its `next` has led to a second page, a list that lacks records may be only a
     first page, and the result is unknown. It still fails if it is in the order of creation, and skips a record between
@@ -226,7 +272,8 @@ class ListMatchesReads(Check):
 
         wrong = [each for each in comparisons if each.mismatches]
         if proven := _unexplained_by_pages(recording, comparisons):
-            return _report_list(max(proven, key=lambda each: len(each.mismatches)))
+            worst = max(proven, key=lambda each: len(each.mismatches))
+            return replace(_report_list(worst), shown_by_ns=_wrong_since_ns(recording, worst))
         if wrong:
             lacking = count_text(len(wrong[0].mismatches), "record")
             return only_first_page(recording, f"The final list lacks {lacking}, but may be only a first page.")
@@ -282,9 +329,25 @@ def _compare(recording: Recording, call: Call) -> _Comparison:
         is_unread = record.key is not None and record not in reads
         if is_unread or record.calls[0].invoked.index > call.invoked.index:
             continue
-        if mismatch := _mismatch(records, record, listed[record], found.get(record), found_values):
+        values = _without_second_records(recording, record, listed[record], found.get(record))
+        if mismatch := _mismatch(records, record, values, found.get(record), found_values):
             mismatches.append(mismatch)
     return _Comparison(call, reads, mismatches)
+
+
+def _without_second_records(
+    recording: Recording, record: RecordHistory, listed: list[object], found: object
+) -> list[object]:
+    """Return the listed values of a record, without those of the further records that its repeated create has made.
+
+    After a delete, the second record is alone in the list. We take it for one only if the service has made others.
+    """
+    has_second = record in second_records(recording) or len(record.creates_by_id) > 1
+    may_have_second = record.delete and len(received_creates(record)) > 1 and second_records(recording)
+    if not (has_second or may_have_second):
+        return listed
+    own = [value for value in listed if value != record.name]
+    return [*own, found] if found == record.name and found in listed else own
 
 
 def _final_reads_at(recording: Recording, node: str) -> Iterator[tuple[RecordHistory, Call]]:
@@ -377,6 +440,23 @@ def _report_list(comparison: _Comparison) -> CheckResult:
         return finding
     changed_ns = min(_last_change_ns(each.record) for each in mismatches)
     return replace(finding, overdue=Overdue(changed_ns, (call.node,), until_ns=call.sent_ns))
+
+
+def _wrong_since_ns(recording: Recording, final: _Comparison) -> int | None:
+    """Return when a checkpoint first listed a record as wrongly as all later lists did, or None if none has."""
+    owner_of = records_of(recording).owner_of
+    lists = [call for call in successful_calls(recording, "list") if not call.invoked.final]
+    final_values = grouped(final.call.result, owner_of)
+    wrong = [each.record for each in final.mismatches]
+    since_ns = None
+    for call in reversed(lists):
+        values = grouped(call.result, owner_of)
+        unchanged = [record for record in wrong if _last_change_ns(record) < call.sent_ns]
+        wrong = [record for record in unchanged if values[record] == final_values[record]]
+        if not wrong:
+            break
+        since_ns = call.ended_ns
+    return since_ns
 
 
 def _last_change_ns(record: RecordHistory) -> int:

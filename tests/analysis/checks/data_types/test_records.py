@@ -234,7 +234,6 @@ def test_a_repeated_write_has_no_second_effect(history, verdict):
         ("create 1 id=5; final 1 1; list", "fail"),
         ("create 1 id=5; final 1 1; list 1 1", "fail"),
         ("create 1 id=5; update 1 2; final 1 2; list 1", "fail"),
-        ("create 1 info; create 1 id=5; update 1 2; final 1 2; list 1 2", "fail"),
         ("create 1 id=5; delete 1; final 1 none; list 1", "fail"),
         ("create 1 id=5; final 1 1; list 1 info", "unknown"),
         ("create 1 id=5; final 1 1 info; list", "unknown"),
@@ -242,6 +241,32 @@ def test_a_repeated_write_has_no_second_effect(history, verdict):
 )
 def test_the_final_list_has_what_the_reads_find(history, verdict):
     assert records_run(history).check("list-matches-reads").result == verdict
+
+
+TWINS = "create 1 id=5 slow; create 1 id=5"
+
+
+@pytest.mark.parametrize(
+    ("history", "failed"),
+    [
+        (f"{TWINS}; final 1 1; list 1", []),
+        (f"{TWINS}; final 1 1; list 1 1", ["at-most-once"]),
+        ("create 1 info; create 1 id=5; update 1 2; final 1 2; list 1 2", ["at-most-once"]),
+        ("create 1 info; create 1 info; create 2 id=6; final 2 2; list 1 1 2", ["at-most-once"]),
+        ("create 1 id=5 slow; create 1 id=6; delete 1; final 1 none; list 1", ["at-most-once"]),
+        (f"{TWINS}; create 2 id=7; create 2 id=7; delete 2; final 1 1; final 2 none; list 1 1 2", ["at-most-once"]),
+        # A list that repeats records, or keeps deleted ones.
+        (f"{TWINS}; create 2 id=6; final 1 1; final 2 2; list 1 1 2 2", ["list-matches-reads"]),
+        (f"{TWINS}; update 1 2; final 1 2; list 2 2", ["list-matches-reads"]),
+        (f"{TWINS}; delete 1; final 1 none; list 1", ["list-matches-reads"]),
+        (f"{TWINS}; midlist 1 1; final 1 1; list 1", []),
+        # Both bugs at once.
+        (f"{TWINS}; update 1 2; final 1 2; list 1 1", ["at-most-once", "list-matches-reads"]),
+    ],
+)
+def test_two_records_for_one_create_fail_at_most_once_and_not_the_list(history, failed):
+    run = records_run(history)
+    assert [name for name in ("at-most-once", "list-matches-reads") if run.check(name).result == "fail"] == failed
 
 
 @pytest.mark.parametrize(("recovery_timeout_s", "verdict"), [(60, "unknown"), (10, "fail")])
