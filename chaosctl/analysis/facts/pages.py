@@ -33,7 +33,7 @@ def may_have_unread_pages(recording: Recording) -> bool:
     return paging == "undeclared"
 
 
-class Span(NamedTuple):
+class Place(NamedTuple):
     """The bounds of an item's place in an order. Items whose spans overlap may come either way round."""
 
     low: Any
@@ -51,18 +51,18 @@ class Span(NamedTuple):
         return cls(attempts[0].invoked.index, max(map(_last_chance, possible), default=END_OF_TIME))
 
 
-class Item(NamedTuple):
+class ListedItem(NamedTuple):
     """A record or an element, with all that we know of by which a service could sort it."""
 
-    created: Span
-    written: Span
+    created: Place
+    written: Place
     """When it got its present value."""
     value: object
     id: object
     """None if no client has learned it. The ID of an element is its value."""
 
 
-def skipped_items(shown: Sequence[Item], lacking: Iterable[Item]) -> set[Item]:
+def skipped_items(shown: Sequence[ListedItem], lacking: Iterable[ListedItem]) -> set[ListedItem]:
     """Return the `lacking` items that cannot be on another page. `shown` is in the order of the response.
 
     That takes a response in the order of creation. It may be in another order at the same time, as the oldest rows of
@@ -80,33 +80,33 @@ def skipped_items(shown: Sequence[Item], lacking: Iterable[Item]) -> set[Item]:
     return skipped
 
 
-def is_in_order_of_creation(shown: Sequence[Item]) -> bool:
+def is_in_order_of_creation(shown: Sequence[ListedItem]) -> bool:
     """Return whether the oldest or the newest item comes first, and so on, as far as the history tells."""
     return not shown or _is_sorted([item.created for item in shown])
 
 
-def _orders_of(items: Sequence[Item]) -> Iterator[Callable[[Item], Span | None]]:
+def _orders_of(items: Sequence[ListedItem]) -> Iterator[Callable[[ListedItem], Place | None]]:
     """Yield each order that we know, as a function that returns the place of an item, or None if that is unknown."""
     yield lambda item: item.created
     yield lambda item: item.written
     yield lambda item: _place_as_text(item.value)
     yield lambda item: _place_as_text(item.id)
     if all(isinstance(item.value, int) for item in items):
-        yield lambda item: Span(item.value, item.value)
+        yield lambda item: Place(item.value, item.value)
     if all(isinstance(item.id, int | None) for item in items):
-        yield lambda item: None if item.id is None else Span(item.id, item.id)
+        yield lambda item: None if item.id is None else Place(item.id, item.id)
 
 
-def _place_as_text(key: object) -> Span | None:
+def _place_as_text(key: object) -> Place | None:
     """Return the place of a key in a store that sorts texts, where "10" comes before "2"."""
-    return None if key is None else Span(str(key), str(key))
+    return None if key is None else Place(str(key), str(key))
 
 
-def _is_sorted(places: Sequence[Span]) -> bool:
+def _is_sorted(places: Sequence[Place]) -> bool:
     return _is_ascending(places) or _is_ascending(places[::-1])
 
 
-def _is_ascending(places: Sequence[Span]) -> bool:
+def _is_ascending(places: Sequence[Place]) -> bool:
     """Return whether no item comes after one that it certainly precedes."""
     reached = places[0].low
     for place in places:
@@ -116,7 +116,7 @@ def _is_ascending(places: Sequence[Span]) -> bool:
     return True
 
 
-def _is_between(place: Span | None, start: Any, end: Any) -> bool:
+def _is_between(place: Place | None, start: Any, end: Any) -> bool:
     return place is not None and start < place.low and place.high < end
 
 

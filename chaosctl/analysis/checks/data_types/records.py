@@ -14,7 +14,7 @@ from chaosctl.analysis.checks.check import Check, Timing
 from chaosctl.analysis.checks.evidence import caller_name, count_text, key_name, operation_evidence, value_text
 from chaosctl.analysis.checks.needs import CompleteRun, Sent
 from chaosctl.analysis.facts.deletes import may_read_stale
-from chaosctl.analysis.facts.pages import Item, Span, may_have_unread_pages, skipped_items
+from chaosctl.analysis.facts.pages import ListedItem, Place, may_have_unread_pages, skipped_items
 from chaosctl.analysis.facts.phases import Phases
 from chaosctl.analysis.facts.records import RecordHistory, RecordIndex, id_in, records_of
 from chaosctl.analysis.facts.reused_ids import unjudged_records
@@ -409,11 +409,13 @@ def _as_first_page(records: RecordIndex, comparison: _Comparison) -> _Comparison
     return comparison._replace(mismatches=mismatches)
 
 
-def _item(record: RecordHistory, value: object) -> Item:
+def _item(record: RecordHistory, value: object) -> ListedItem:
     """Return what decides the place of a record in a list. A client has written this value to it."""
     assert isinstance(value, int), "clients write only numbers"
     record_id = next(map(id_in, record.creates_by_id.values()), None)
-    return Item(Span.of_first_effect(record.creates), Span.of_last_effect(record.attempts[value]), value, record_id)
+    return ListedItem(
+        Place.of_first_effect(record.creates), Place.of_last_effect(record.attempts[value]), value, record_id
+    )
 
 
 def _report_list(comparison: _Comparison) -> CheckResult:

@@ -18,13 +18,19 @@ from collections.abc import Hashable, Iterator, Sequence
 from itertools import pairwise
 from operator import attrgetter
 
-from chaosctl.analysis.facts.pages import Item, Span, is_in_order_of_creation, may_have_unread_pages, skipped_items
+from chaosctl.analysis.facts.pages import (
+    ListedItem,
+    Place,
+    is_in_order_of_creation,
+    may_have_unread_pages,
+    skipped_items,
+)
 from chaosctl.analysis.facts.values import hashable, hashable_set
 from chaosctl.analysis.facts.visibility.accesses import Read, Visibility, Write, last_final_reads
 from chaosctl.recording.recording import Recording
 from chaosctl.support.grouping import grouped
 
-_Items = dict[Hashable, Item]
+_Items = dict[Hashable, ListedItem]
 """The elements that may have been added, by their value."""
 
 _LastSightings = defaultdict[str, dict[Hashable, int]]
@@ -100,7 +106,7 @@ def _items_of(writes: Sequence[Write]) -> _Items:
     items = {}
     for value, own_adds in grouped(adds, attrgetter("value")).items():
         calls = [add.call for add in own_adds]
-        items[value] = Item(Span.of_first_effect(calls), Span.of_last_effect(calls), value, id=value)
+        items[value] = ListedItem(Place.of_first_effect(calls), Place.of_last_effect(calls), value, id=value)
     return items
 
 
@@ -114,7 +120,7 @@ def _skipped_elements(visibility: Visibility, reads: Sequence[Read]) -> Iterator
         yield {hashable(item.value) for item in skipped}
 
 
-def _shown_items(read: Read, items: _Items) -> list[Item]:
+def _shown_items(read: Read, items: _Items) -> list[ListedItem]:
     return [items[value] for value in map(hashable, read.values) if value in items]
 
 
