@@ -12,7 +12,9 @@ other fault or step has:
                 earlier            |---- cause ----|
 
 If several faults have met a case, they are suspects. If none has, the last one before it is a suspect, because its
-effect may show late.
+effect may show late. If a finding names the requests that conflict, only the faults of their time have met it.
+
+That is still evidence by time, so a report says only where the damage first showed (`onset.py`).
 """
 
 from collections.abc import Iterable
@@ -35,11 +37,10 @@ from chaosctl.analysis.findings.losses import (
     candidates_between,
     faults_between,
     first_stale_read,
-    have_met_all_stale_reads,
     losses_of,
     main_losses,
 )
-from chaosctl.analysis.findings.result import CheckResult, Damage, Rank, Verdict
+from chaosctl.analysis.findings.result import CheckResult, Rank, Verdict
 from chaosctl.faults.node_faults import Crash, Operator
 from chaosctl.faults.row import FaultRow
 from chaosctl.faults.wording import name_nodes
@@ -75,7 +76,7 @@ class Blame(NamedTuple):
     earlier: Faults = ()
     """The faults that only came first."""
     explains_all: bool = False
-    """Whether there are causes, and they have done all of the damage. Only then may a report say "so" or "because"."""
+    """Whether control runs prove that the failure needs the causes. Only then may a report say "so" or "because"."""
 
 
 def blame_of(run: StoredRun, check: str = "") -> Blame:
@@ -86,8 +87,9 @@ def blame_of(run: StoredRun, check: str = "") -> Blame:
     """
     failed = by_gravity(run.verdict.checks, run.experiment.expect.violates) if run.verdict else {}
     if run.recording.info.has_real_programs:
-        findings = [failed[check]] if check else _damaging(failed).values()
-        return _blame_by_cases(list(findings), run.recording)
+        findings = {check: failed[check]} if check else _damaging(failed)
+        without_faults = {name for control in run.controls for name in _failed_in(control)}
+        return _blame_by_cases([each for name, each in findings.items() if name not in without_faults], run.recording)
     if failed:
         name = check or next(iter(failed))
         return _blame_of_pattern(run, name, failed[name])
@@ -111,12 +113,12 @@ def with_blamed_fault(result: CheckResult, recording: Recording) -> CheckResult:
     is_about_data = result.result is Verdict.FAIL and result.rank is not Rank.PROGRESS  # `progress` names its fault.
     if not (is_about_data and result.evidence and recording.info.has_real_programs):
         return result
-    case = _cited_case(result, recording)
+    case = cited_case(result, recording)
     if are_one_cause(recording, case.met):
         first, *others = result.evidence
         result = replace(result, evidence=[replace(first, faults=(case.met[-1].row.occurrence,)), *others])
-        when = f"after {_describe(case.met[-1], recording)}"
-    elif case.met or case.seen_ns is None or not Phases.of(recording).faults:
+        when = f"after {describe_fault(case.met[-1], recording)}"
+    elif case.met or case.seen_ns is None or result.conflict_ns or not Phases.of(recording).faults:
         return result
     elif last_restart_before(recording, case.seen_ns):
         when = "after the last restart"
@@ -128,6 +130,10 @@ def with_blamed_fault(result: CheckResult, recording: Recording) -> CheckResult:
 def _damaging(failed: dict[str, CheckResult]) -> dict[str, CheckResult]:
     """Return the findings that state damage, or else all. An outage beside wrong data is often only its effect."""
     return {name: finding for name, finding in failed.items() if finding.damage} or failed
+
+
+def _failed_in(control: ControlRun) -> list[str]:
+    return [name for name, result in control.checks.items() if result is Verdict.FAIL]
 
 
 def _in_order(*groups: Iterable[FaultPeriod], without: Faults = ()) -> Faults:
@@ -175,15 +181,14 @@ def _blame_by_cases(findings: list[CheckResult], recording: Recording) -> Blame:
     causes = _in_order(*(case.met for case in cases if are_one_cause(recording, case.met)))
     suspects = _in_order(*(case.suspects for case in cases), without=causes)
     seen_ns = max((case.seen_ns or END_OF_TIME for case in cases), default=-1)
-    blame = Blame(causes, suspects, _in_order(active_faults(recording, 0, seen_ns), without=causes + suspects))
-    if not causes or any(case.met != causes for case in cases):
-        return blame
-    return blame._replace(explains_all=all(_have_met_the_rest(causes, finding, recording) for finding in findings))
+    return Blame(causes, suspects, _in_order(active_faults(recording, 0, seen_ns), without=causes + suspects))
 
 
 def _cases_of(finding: CheckResult, recording: Recording) -> list[Case]:
     """Return the case that a finding cites, and the first lost write or stale read of each other cause."""
-    cited = _cited_case(finding, recording)
+    cited = cited_case(finding, recording)
+    if finding.conflict_ns:
+        return [cited]
     missed = [_case_of_miss(miss) for miss in _misses_of(finding, recording)]
     return missed if missed and cited.seen_ns is None else [cited, *missed]
 
@@ -201,32 +206,15 @@ def _forbids(finding: CheckResult, count: str) -> bool:
     return finding.anomaly is not None and count in finding.anomaly.counted_as
 
 
-def _have_met_the_rest(causes: Faults, finding: CheckResult, recording: Recording) -> bool:
-    """Return whether the causes of the first cases have also met all others that a report counts with them."""
-    totals = [damage for damage in finding.damage if damage.is_total]
-    if _misses_of(finding, recording):
-        if _forbids(finding, "lost-writes") and any(loss.met != causes for loss in losses_of(recording)):
-            return False
-        if _forbids(finding, "stale-reads") and not have_met_all_stale_reads(recording, causes):
-            return False
-        totals = [damage for damage in totals if not damage.counted_as]
-    return all(_is_within_only_faults(damage, causes, recording) for damage in totals)
-
-
-def _is_within_only_faults(damage: Damage, causes: Faults, recording: Recording) -> bool:
-    """Of its later cases we know only a time. So there must be no other fault, and no such case after the healing."""
-    healed_ns = max(fault.end_ns for fault in causes)
-    later_ns = sorted(damage.times_ns)[1:]
-    return causes == Phases.of(recording).faults and max(later_ns, default=0) <= healed_ns
-
-
-def _cited_case(finding: CheckResult, recording: Recording) -> Case:
+def cited_case(finding: CheckResult, recording: Recording) -> Case:
     """Return the case that the evidence of a finding tells."""
-    for find in (_case_of_exit, _case_of_outage, _case_of_effects):
+    for find in (_case_of_conflict, _case_of_exit, _case_of_outage, _case_of_effects):
         if case := find(finding, recording):
             return case
     is_dated = finding.rank is not Rank.PROGRESS and final_reading(recording) is None
     seen_ns = _cited_answer_ns(finding, recording) if is_dated else None
+    if seen_ns is None and finding.shown_by_ns is not None:
+        return _case_between(finding.shown_by_ns, finding.shown_by_ns, recording)
     calls = _cited_calls(finding, recording)
     if miss := _miss_among(calls, finding, recording, seen_ns or END_OF_TIME):
         return _case_of_miss(miss)
@@ -263,6 +251,13 @@ def _case_between(since_ns: int, seen_ns: int | None, recording: Recording) -> C
     suspects = candidates_between(recording, seen_ns if recorded_steps(recording) else since_ns, seen_ns)
     met = tuple(fault for fault in active_faults(recording, since_ns, seen_ns) if fault in suspects)
     return Case(suspects, met, seen_ns)
+
+
+def _case_of_conflict(finding: CheckResult, recording: Recording) -> Case | None:
+    if finding.conflict_ns is None:
+        return None
+    met = active_faults(recording, *finding.conflict_ns)
+    return Case(met, met, _cited_answer_ns(finding, recording))
 
 
 def _case_of_exit(finding: CheckResult, recording: Recording) -> Case | None:
@@ -360,7 +355,7 @@ def action_behind(fault: FaultPeriod, recording: Recording) -> FaultRow | None:
     return next((row for row in actions if step_start_ns <= row.time <= fault.start_ns), None)
 
 
-def _describe(fault: FaultPeriod, recording: Recording) -> str:
+def describe_fault(fault: FaultPeriod, recording: Recording) -> str:
     """Return the name of a fault, or the action of its step. A crash after an action may only bring out its damage."""
     row = action_behind(fault, recording)
     if row is None or not isinstance(row.fault, Operator):

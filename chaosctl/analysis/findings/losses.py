@@ -106,14 +106,6 @@ def first_stale_read(recording: Recording) -> Miss | None:
     return None
 
 
-def have_met_all_stale_reads(recording: Recording, faults: Sequence[FaultPeriod]) -> bool:
-    """Return whether each stale read misses a write that began before all these faults had healed."""
-    for read in visibility_of(recording).reads:
-        if read.missed and not any(_not_healed(faults, write) for write in read.missed):
-            return False
-    return True
-
-
 def _not_healed(faults: Sequence[FaultPeriod], write: Write) -> tuple[FaultPeriod, ...]:
     return tuple(fault for fault in faults if fault.end_ns >= write.call.invoked.time)
 

@@ -7,6 +7,7 @@
 
 So a failure begins with what has failed, and an unknown verdict with what is missing. Neither begins with good news.
 The word "so" follows only a fault without which the failure does not happen (`findings/blame.py`).
+For a real program, the second sentence says instead where the failure first showed (`origin.py`).
 """
 
 from collections.abc import Sequence
@@ -38,6 +39,7 @@ from chaosctl.reports.details.anomalies import (
 from chaosctl.reports.details.tables import overall_value, unit_of
 from chaosctl.reports.screen.clients import brief_clauses, clients_clause, requests_clause
 from chaosctl.reports.screen.layout import COLUMNS, INDENT
+from chaosctl.reports.screen.origin import origin_clauses
 from chaosctl.reports.screen.values import NOT_MEASURED, measured_text
 from chaosctl.reports.timeline.facts import roles_at
 from chaosctl.reports.wording.fault_text import past_fault_clause
@@ -70,6 +72,7 @@ def answer_of(run: StoredRun, *, names_all_damage: bool = False) -> str:
         clauses = _clauses_of_failure(run)
         if names_all_damage:
             clauses.insert(1, _further_damage_clause(run))
+        clauses[1:1] = origin_clauses(run)
     else:
         clauses = [data_clause(run), clients_clause(run)]
     return printable(" ".join(_sentence(run.recording, clause) for clause in clauses if clause))

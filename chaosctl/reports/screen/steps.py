@@ -26,6 +26,7 @@ from chaosctl.analysis.facts.leadership import successor_terms
 from chaosctl.analysis.facts.phases import FaultPeriod
 from chaosctl.analysis.facts.request_flow import CLIENT
 from chaosctl.analysis.findings.blame import blame_of
+from chaosctl.analysis.findings.onset import onset_of
 from chaosctl.faults.node_faults import Crash
 from chaosctl.faults.row import ForeignFault
 from chaosctl.faults.wording import Names
@@ -84,17 +85,18 @@ class _Reaction(IntEnum):
 
 def steps_of(run: StoredRun) -> list[StepLine]:
     """Return at most MAX_STEPS steps that lead to the gravest violation, in order, or none if no check has failed."""
-    check = next(iter(failed_checks(run).values()), None)
-    if check is None:
+    if not failed_checks(run):
         return []
+    name, check = next(iter(failed_checks(run).items()))
     diagram = diagram_of(run) or Diagram(lifelines=[], steps=[], caption="")
     evidence = _evidence(run.recording, check, diagram)
     findings = _findings(check)
     # A later fault may have done more damage, but not the damage that these steps tell.
     seen_ns = max((moment.time_ns for moment in [*evidence, *findings]), default=END_OF_TIME)
-    periods = [fault for fault in _faults_that_matter(run) if fault.start_ns <= seen_ns]
+    periods = [fault for fault in _faults_that_matter(run, name) if fault.start_ns <= seen_ns]
     faults = _starts_of(run.recording, periods)
-    reactions = _reactions(run.recording, diagram, periods, [*evidence, *findings])
+    is_told_by_requests = check.conflict_ns is not None and run.recording.info.has_real_programs
+    reactions = [] if is_told_by_requests else _reactions(run.recording, diagram, periods, [*evidence, *findings])
     if evidence and not check.damage:  # The answer then has the claim.
         findings = [moment for moment in findings if moment.text != as_clause(check.claim)]
 
@@ -182,9 +184,11 @@ def _findings(check: CheckResult) -> list[_Moment]:
 # The faults.
 
 
-def _faults_that_matter(run: StoredRun) -> list[FaultPeriod]:
+def _faults_that_matter(run: StoredRun, check: str) -> list[FaultPeriod]:
     """Return first the faults that stop a node, and last the commands. Within each kind, the latest comes first."""
-    blame = blame_of(run)
+    blame = blame_of(run, check)
+    if run.recording.info.has_real_programs and onset_of(failed_checks(run)[check], run.recording).needs_no_fault:
+        return []
 
     def priority(fault: FaultPeriod) -> tuple[bool, bool, int]:
         return not fault.row.fault.stops_node_as, fault.row.fault.is_instant, -fault.start_ns

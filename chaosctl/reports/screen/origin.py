@@ -1,0 +1,100 @@
+"""The sentences of an answer that say whether the failure of a real program needed a fault, and which.
+
+    before any fault    No fault was needed: it first showed before any fault.
+    a file's fault      It first showed after the fault crash-n1.
+    a step of a plan    It first showed in the step crash-n1. A fresh run of that step without its fault did not show
+                        it in 412 requests.
+
+`findings/onset.py` has the facts. A control run that finds the violation too proves that no fault is needed. One that
+does not may have missed a rare race, so we give its size, and never say that the fault is the cause.
+"""
+
+from chaosctl.analysis.facts.phases import FaultPeriod
+from chaosctl.analysis.facts.steps import recorded_steps
+from chaosctl.analysis.findings.blame import describe_fault
+from chaosctl.analysis.findings.losses import active_faults
+from chaosctl.analysis.findings.onset import Onset, onset_of
+from chaosctl.node.file_points import describe_point
+from chaosctl.recording.event_types.runner import Checkpoint
+from chaosctl.recording.events import events_of
+from chaosctl.recording.files.stored_run import StoredRun
+from chaosctl.recording.files.verdict_document import ControlRun, Verdict
+from chaosctl.recording.recording import Recording
+from chaosctl.reports.details.anomalies import failed_checks
+
+NO_FAULT = "no fault was needed"
+
+MAX_NAMED_FAULTS = 3
+"""If more have met a violation, the sentence names only the last."""
+
+
+def origin_clauses(run: StoredRun) -> list[str]:
+    """Return where the gravest violation first showed, and what a control run has found. Patterns have neither."""
+    failed = failed_checks(run)
+    if not (failed and run.recording.info.has_real_programs):
+        return []
+    name, finding = next(iter(failed.items()))
+    onset = onset_of(finding, run.recording)
+    if onset.needs_no_fault:
+        has_faults = bool(active_faults(run.recording, 0))
+        return [f"{NO_FAULT}: {'it first showed before any fault' if has_faults else 'none had been injected'}"]
+
+    first_showed = f"it first showed {_place(run.recording, onset)}"
+    control = next((each for each in run.controls if name in each.checks), None)
+    if control is None:
+        return [f"{first_showed}, but its requests met no fault" if onset.is_conflict_without_fault else first_showed]
+    if control.checks[name] is Verdict.FAIL:
+        return [f"{NO_FAULT}: {first_showed}, and also in a fresh run without any fault"]
+    return [first_showed, _control_clause(control, control.checks[name])]
+
+
+def _control_clause(control: ControlRun, result: Verdict) -> str:
+    repetition = "a fresh run of that step without its fault" if control.without else "a fresh run without faults"
+    if result is Verdict.PASS:
+        return f"{repetition} did not show it in {control.requests} requests"
+    return f"{repetition} was inconclusive"
+
+
+def _place(recording: Recording, onset: Onset) -> str:
+    """Return the words after "it first showed"."""
+    if onset.last_restart:
+        return f"after the {onset.last_restart.stop} that followed the final reads"
+    if onset.shown_ns is None:
+        after = f", after {_name_faults(recording, onset.faults)}" if onset.faults else ""
+        return f"at the end of the run{after}"
+    if not onset.faults:
+        return "before any fault"
+    is_in_step = _is_plan(recording) and not _is_after_step(recording, onset.faults, onset.shown_ns)
+    return f"{'in' if is_in_step else 'after'} {_name_faults(recording, onset.faults)}"
+
+
+def _is_plan(recording: Recording) -> bool:
+    return bool(events_of(recording, Checkpoint))
+
+
+def _is_after_step(recording: Recording, faults: tuple[FaultPeriod, ...], time_ns: int) -> bool:
+    """A step lasts until its checkpoint. If it has none, the next fault ends it."""
+    start_ns = faults[-1].start_ns
+    later_starts_ns = [fault.start_ns for fault in active_faults(recording, 0) if fault not in faults]
+    checkpoints_ns = [checkpoint.time for checkpoint in events_of(recording, Checkpoint)]
+    return any(start_ns < end_ns < time_ns for end_ns in [*later_starts_ns, *checkpoints_ns])
+
+
+def _name_faults(recording: Recording, faults: tuple[FaultPeriod, ...]) -> str:
+    """Return "the step crash-n1", or "the faults split and crash", with an action or a crash point that they have."""
+    steps = [step for step in recorded_steps(recording) if faults[-1] in step.faults]
+    names = list(dict.fromkeys(fault.row.name for fault in faults))
+    if not steps and 1 < len(names) <= MAX_NAMED_FAULTS:
+        return f"the faults {', '.join(names[:-1])} and {names[-1]}"
+
+    step_names = [step.end.fault for step in steps]
+    main = next((fault for fault in reversed(faults) if fault.row.name in step_names), faults[-1])
+    description = describe_fault(main, recording)
+    if _is_plan(recording):
+        text = f"the step {next(iter(step_names), main.row.name)}"
+        details = [] if description == main.row.name else [description]
+    else:
+        text = f"the fault {description}" if description == main.row.name else description
+        details = []
+    details += [describe_point(fault.row.point) for fault in faults if fault.row.point]
+    return f"{text} ({'; '.join(details)})" if details else text
