@@ -84,7 +84,7 @@ def test_a_wrong_counter_shows_its_value_and_the_acknowledged_sum(judged, delta,
 
 @pytest.mark.parametrize(("on_n1", "is_gone"), [([1, 2], False), ([1], True), ([], True)])
 def test_writes_that_their_node_still_has_are_told_from_those_that_are_gone(judged, on_n1, is_gone):
-    builder = RunBuilder(3, workload="g-set", **SERVICE)
+    builder = RunBuilder(3, workload="g-set", paging="none", **SERVICE)
     for element in (1, 2):
         builder.call(100 * element, 1, f="add", value=element)
     for node, elements in {"n1": on_n1, "n2": [], "n3": []}.items():

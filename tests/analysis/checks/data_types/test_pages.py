@@ -8,6 +8,7 @@ import pytest
 
 from chaosctl.analysis.metrics.consistency import lost_writes
 from chaosctl.analysis.verdict.accepted_losses import apply_accepted_losses
+from chaosctl.analysis.verdict.checking import skipped_checks
 from chaosctl.recording.semantics import Semantics
 from tests.analysis.checks.record_histories import FINAL_READS_MS, records_run
 from tests.analysis.checks.recording_builder import RecordingBuilder
@@ -204,6 +205,11 @@ def test_a_set_that_stores_nothing_after_a_crash_fails_once_pages_are_ruled_out(
     assert run("next").check("set-full").result == "unknown"
     assert lost_writes(run("next").events("n1 second_page").recording()).lost_count == 40 - kept
     assert lost_writes(run("none").recording()).lost_count == 40 - kept
+
+
+def test_durability_is_not_skipped_for_what_may_be_a_page():
+    run = growing_set(lambda elements: elements[:20], crash_after=19, optional_checks=("durability",))
+    assert not skipped_checks(run.recording())
 
 
 def erased_at_20(elements):
