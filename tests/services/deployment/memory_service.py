@@ -109,8 +109,9 @@ def run_preflight(service, rows, text):
 
     async def run():
         preflight_class = RecordsPreflight if kind == "records" else WorkloadPreflight
+        clients = SimpleNamespace(complete=complete)
         with locating_errors(system):
-            await preflight_class(system, workload, SimpleNamespace(complete=complete), proofs, Random(1)).run()
+            await preflight_class(system, workload, clients, proofs, Random(1), recovery_timeout_s=30).run()
 
     try:
         trio.run(run, clock=MockClock(autojump_threshold=0))
