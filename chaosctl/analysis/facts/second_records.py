@@ -13,7 +13,7 @@ were created only once, so if one of those is there twice, nothing counts as a s
 from collections.abc import Mapping
 
 from chaosctl.analysis.facts.records import RecordHistory, records_of
-from chaosctl.recording.calls import Call, successful_calls
+from chaosctl.recording.calls import Call, calls_of, successful_calls
 from chaosctl.recording.recording import Recording, cached_per_recording
 from chaosctl.support.grouping import grouped
 
@@ -24,7 +24,7 @@ _Listed = Mapping[RecordHistory, list[object]]
 @cached_per_recording
 def second_records(recording: Recording) -> dict[RecordHistory, Call]:
     """Return the records that have a second one in the last list of a node, each with the first list that showed it."""
-    lists = [(call, _listed_values(recording, call)) for call in successful_calls(recording, "list")]
+    lists = [(call, _listed_values(recording, call)) for call in _undisturbed_lists(recording)]
     last_lists = {call.node: listed for call, listed in lists}
     lasting = {record for listed in last_lists.values() for record in _with_second_record(listed)}
     first_lists: dict[RecordHistory, Call] = {}
@@ -39,6 +39,17 @@ def received_creates(record: RecordHistory) -> list[Call]:
     """Return the attempts of a create that may have reached the service while it had to remember their `{id}`."""
     received = [call for call in record.creates if call.outcome != "fail" or call.last.status]
     return [call for call in received if not record.may_be_deleted_by(call)]
+
+
+def _undisturbed_lists(recording: Recording) -> list[Call]:
+    """Leave out the lists before the end during which a write may have moved a record to the next page."""
+    writes = calls_of(recording, "create", "update", "delete")
+
+    def is_disturbed(listing: Call) -> bool:
+        begun = (write for write in writes if write.invoked.index < listing.last.index)
+        return any(write.is_deferred or write.last.index > listing.invoked.index for write in begun)
+
+    return [call for call in successful_calls(recording, "list") if call.invoked.final or not is_disturbed(call)]
 
 
 def _listed_values(recording: Recording, call: Call) -> _Listed:

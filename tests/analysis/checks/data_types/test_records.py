@@ -260,6 +260,8 @@ TWINS = "create 1 id=5 slow; create 1 id=5"
         (f"{TWINS}; update 1 2; final 1 2; list 2 2", ["list-matches-reads"]),
         (f"{TWINS}; delete 1; final 1 none; list 1", ["list-matches-reads"]),
         (f"{TWINS}; midlist 1 1; final 1 1; list 1", []),
+        (f"{TWINS}; midlist 1 1", ["at-most-once"]),
+        (f"{TWINS}; create 2 id=6 slow; midlist 1 1", []),
         # Both bugs at once.
         (f"{TWINS}; update 1 2; final 1 2; list 1 1", ["at-most-once", "list-matches-reads"]),
     ],
