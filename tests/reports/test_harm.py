@@ -336,7 +336,8 @@ def test_only_a_planted_cause_is_proven_and_it_is_never_ruled_out(judged, seed, 
     assert planted is None or planted in names(blame.causes + blame.suspects)
     if reader_count:
         assert set(names(blame.causes)) <= {planted}
-    if reader_count == len(NODES) or planted is None:
+    assert not blame.explains_all  # Only control runs could prove that.
+    if reader_count == len(NODES):
         assert bool(blame.causes) == bool(planted)
 
 
