@@ -133,3 +133,18 @@ def test_a_store_or_set_that_can_delete_is_tested_for_it(operations, options, sh
 def test_deletes_need_their_request_and_whole_reads(operations, keys, place):
     with pytest.raises(BadInput, match=f"{place}: "):
         loaded(operations, keys)
+
+
+@pytest.mark.parametrize(
+    ("operations", "f", "unreadable", "readable"),
+    [
+        (STORE, "write", '["7", "7.0"]', '["7", "07"]'),
+        ((*STORE, CAS), "cas", '[1, [7, "8"]]', "[1, [7, 8]]"),
+        (SET, "add", "[1, 2]", "{ a = [1, 2] }"),
+        (SET, "add", '{ a = "7" }', '"a7"'),
+    ],
+)
+def test_a_script_may_write_only_what_a_read_can_return(operations, f, unreadable, readable):
+    assert loaded(operations, script((f, readable))).workload.script
+    with pytest.raises(BadInput, match=r"script\[0\].value: "):
+        loaded(operations, script((f, unreadable)))
