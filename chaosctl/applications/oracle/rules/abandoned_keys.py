@@ -8,6 +8,8 @@ A key is *abandoned* if it goes away without a fault, and stays without an expir
 so it is a difference to review. But if a later request fails as well, the user need not be asked.
 """
 
+from itertools import chain
+
 from chaosctl.applications.oracle.rules.anomalies import AnomalyType, TrialAnomaly
 from chaosctl.applications.oracle.rules.endings import TrialAnalysis
 from chaosctl.applications.records.changes import Change, Moment
@@ -29,15 +31,20 @@ def no_abandoned_key_blocks(analysis: TrialAnalysis) -> TrialAnomaly | None:
 
 def _abandoned_keys(analysis: TrialAnalysis) -> list[Change]:
     """Return the new keys without an expiry that the requests also write without a fault, but then never leave so."""
-    trial, warm_up = analysis.trial, analysis.warm_up
-    lasting = [key for key in trial.changes if key.store == "redis" and key.verb == "new" and not key.expires]
-    if not lasting or trial.not_injected_reason:
+    if analysis.trial.not_injected_reason:
         return []
-    written = {name for request in trial.requests for name in warm_up.request(request).writes}
-    usual_changes = [change for run in analysis.reference.runs for change in run.changes]
-    usually_lasting = {change.table for change in usual_changes if change.verb != "gone" and not change.expires}
-    temporary = [key for key in lasting if is_among(key.table, written) and key.table not in usually_lasting]
-    return [key for key in temporary if not is_among(key.table, warm_up.polled)]  # That is a queue with a late job.
+    new_keys = [change for change in analysis.trial.changes if change.store == "redis" and change.verb == "new"]
+    return [key for key in new_keys if not key.expires and _usually_goes_away(key.table, analysis)]
+
+
+def _usually_goes_away(name: str, analysis: TrialAnalysis) -> bool:
+    warm_up = analysis.warm_up
+    if is_among(name, warm_up.polled):  # That is a queue, whose job may only be late.
+        return False
+    is_written = any(is_among(name, warm_up.request(request).writes) for request in analysis.trial.requests)
+    usual_changes = chain.from_iterable(run.changes for run in analysis.reference.runs)
+    own_changes = [change for change in usual_changes if change.table == name]
+    return is_written and all(change.verb == "gone" or change.expires for change in own_changes)
 
 
 def _blocking_new_requests(keys: list[Change], analysis: TrialAnalysis) -> TrialAnomaly | None:
