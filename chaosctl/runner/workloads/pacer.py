@@ -78,9 +78,11 @@ class Pacer:
         """Whether a request that is optional may be added."""
         return len(self._waiting) < MAX_WAITING and not self.is_holding
 
-    def is_full(self, node: str) -> bool:
+    def is_full(self, node: str | None) -> bool:
         """Return whether a further request would have to wait until one at this node has ended."""
-        return self.max_in_flight is not None and self._in_flight[node] >= self.max_in_flight
+        if node is None or self.max_in_flight is None:
+            return False
+        return self._in_flight[node] >= self.max_in_flight
 
     def submit(self, send: Callable[[], None], node: str | None) -> None:
         """Call `send` when both limits permit, in the order of submission. Without a node, only the rate counts."""
