@@ -77,6 +77,8 @@ class Check(ABC):
     rank: Rank = Rank.PROTOCOL
     """How early reports show a failure of the check."""
     timing: Timing = Timing.GLOBAL_ORDER
+    is_decided_by_prefix: bool = False
+    """No later event can undo a violation that `judge_prefix` finds, so the plan of a service may end at it."""
     compares_final_reads: bool = False
     """A part of the check needs final reads. The model checker makes none, so it decides the check only in part."""
     awaits_work: bool = False
@@ -87,6 +89,13 @@ class Check(ABC):
     @abstractmethod
     def judge(self, recording: Recording) -> CheckResult:
         """Return one of the results in `findings.result`. If this raises an exception, the result is unknown."""
+
+    def judge_prefix(self, recording: Recording) -> CheckResult | None:
+        """Judge a real run so far, which has true times, no final reads, and perhaps operations in flight.
+
+        Only `violated` counts. A check overrides this if a prefix decides only some of its violations.
+        """
+        return self.judge(recording)
 
 
 def require_valid_damage(name: str, result: CheckResult) -> None:

@@ -40,6 +40,7 @@ class NoResurrection(Check):
     anomaly = Anomaly("resurrected data", is_main=False)
     rank = Rank.DATA
     timing = Timing.END_OF_RUN
+    is_decided_by_prefix = True
     needs = (Succeeded("delete", "remove"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:

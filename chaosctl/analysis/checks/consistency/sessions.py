@@ -95,6 +95,7 @@ class SessionGuarantee(Check):
     """Base class of the four checks."""
 
     timing = Timing.GLOBAL_ORDER
+    is_decided_by_prefix = True
     needs = (Sent(*WRITES), CompleteRun())
     guarantee_text: ClassVar[str]
     damage_text: ClassVar[str]

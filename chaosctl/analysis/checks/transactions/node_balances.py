@@ -99,6 +99,7 @@ class NoOverdraft(Check):
     anomaly = Anomaly("account overdrawn", is_main=False)
     rank = Rank.DATA
     timing = Timing.NODE_ORDER
+    is_decided_by_prefix = True
     needs = (OfDataType("bank", "order"),)
 
     def judge(self, recording: Recording) -> CheckResult:
