@@ -5,7 +5,6 @@ from typing import NamedTuple
 
 from chaosctl.analysis.facts.phases import FaultPeriod, Phases
 from chaosctl.recording.event_types.runner import (
-    Checkpoint,
     Died,
     EndedAtProof,
     LastRestart,
@@ -13,6 +12,7 @@ from chaosctl.recording.event_types.runner import (
     NotRecovered,
     StartTimeout,
     StepEnded,
+    StepJudged,
     StepRepeated,
 )
 from chaosctl.recording.events import events_of
@@ -38,9 +38,9 @@ def recorded_steps(recording: Recording) -> list[RecordedStep]:
     return steps
 
 
-def first_proof(recording: Recording) -> Checkpoint | None:
+def first_proof(recording: Recording) -> StepJudged | None:
     """Return the first checkpoint that has found a violation. The plan may have gone on after it."""
-    return next((checkpoint for checkpoint in events_of(recording, Checkpoint) if checkpoint.violated), None)
+    return next((checkpoint for checkpoint in events_of(recording, StepJudged) if checkpoint.violated), None)
 
 
 def skipped_after_proof(recording: Recording) -> tuple[str, ...]:

@@ -83,6 +83,14 @@ def apply_accepted_losses(recording: Recording, checks: dict[str, CheckResult], 
     return judged
 
 
+def may_accept_loss(prefix: Recording) -> bool:
+    """Return whether the file may accept a write that this first part of a run has lost. Only its end can tell."""
+    contract = prefix.info.contract
+    if contract.accepted_lost_writes or contract.accepts_older_winners:
+        return True
+    return any(_why_may_lose(fault, prefix) for fault in Phases.of(prefix).faults)
+
+
 def _has_failed(checks: dict[str, CheckResult], name: str) -> bool:
     return name in checks and checks[name].result is Verdict.FAIL
 
