@@ -7,7 +7,7 @@ With `--time 10m`, it may make these runs, and stops at the first one that fails
     3 to 9    crash points        trials, each of which crashes a node just before or after such a call
     10 on     drawn steps         faults that are chosen at random, each with a recovery after it
 
-One long run would find less than this *series* of short runs. Checks judge a run only at its end, and each fault adds
+One long run would find less than this *series* of short runs. Some checks judge a run only at its end, and faults add
 indeterminate operations, which can explain away a wrong answer. So each run starts on a fresh cluster.
 
 For each later run, we load the user's file again with other faults, because defaults such as the checks depend on the
@@ -49,7 +49,7 @@ from chaosctl.search.seed_job import SeedResult
 from chaosctl.search.sweep import Sweep, SweepOptions
 from chaosctl.services.crash_points.chain import CrashChain, faults_of
 from chaosctl.services.crash_points.search import PointSearch
-from chaosctl.services.deployment.steps import CRASH_POINTS, TIME_IS_USED
+from chaosctl.services.deployment.steps import CRASH_POINTS, HAS_PROOF, TIME_IS_USED
 from chaosctl.services.experiment.default_plan import DefaultPlan, default_plan
 from chaosctl.services.experiment.defaults import tests_election
 from chaosctl.services.experiment.drawn_steps import draw_steps
@@ -71,6 +71,9 @@ MIN_RUN_S = 5.0
 REPRODUCTION_VISITS = 3
 """How often a reproduction repeats its trial, because a single crash may come just when there is nothing to lose."""
 
+AS_PLAN = f"{GENERATED}.is_plan=true"
+"""The setting of a run that has checkpoints. Crash points have none: its first writes could cause the only snapshot."""
+
 # The kinds of run.
 DEFAULT_PLAN = "the default plan"
 CRASHES_AT_POINTS = "crash points"
@@ -91,7 +94,7 @@ def explore_service(plan: Plan, options: ExploreOptions, _results: Path, display
         raise BadInput(f"{experiment.name}: `explore` needs a continuous load. Remove workload.script.")
     has_default_plan = _has_default_plan(experiment)
     if not has_default_plan:
-        plan = _with_faults(plan, _whole_default_plan(plan).faults, plan.seed)
+        plan = _with_faults(plan, _whole_default_plan(plan).faults, plan.seed, AS_PLAN)
 
     sweep = Sweep(experiment, SweepOptions(plan.seed, count=None, is_exploration=True), is_series=True)
     sweep.skips_own_faults = bool(experiment.faults) and not has_default_plan
@@ -206,7 +209,8 @@ class _Runs:
             for step in steps:
                 faults += step.faults
             with suppress(BadInput):  # The user may have edited the file meanwhile, which must not hide the failure.
-                plan = _with_faults(self.first_plan, faults, run.plan.seed)
+                settings = [AS_PLAN] if run.plan.experiment.has_checkpoints else []
+                plan = _with_faults(self.first_plan, faults, run.plan.seed, *settings)
                 write_text(run.folder / REPRODUCTION_FILE, dump(plan.experiment, portable=True))
 
     def remove_older_passes(self) -> None:
@@ -332,7 +336,8 @@ class _DrawnRuns:
         """Add to `_left_out` and `_tried`. A fault is untried only if one run left it out and none tried it."""
         steps = steps_of(run.plan.experiment.faults)
         drawn_names = fault_names(run.plan.experiment.faults)
-        skipped = {event.fault for event in events_of(run.recording, NotTried) if event.why != TIME_IS_USED}
+        untried = events_of(run.recording, NotTried)
+        skipped = {event.fault for event in untried if event.why not in (TIME_IS_USED, HAS_PROOF)}
         for name in skipped:  # Either a drawn fault, whose name ends with a number, or a whole kind such as "clock".
             self._left_out.add(_without_number(name) if name in drawn_names else name)
 
@@ -372,7 +377,7 @@ def drawn_plan(plan: Plan, seed: int, limit_s: float) -> Plan:
     faults = draw_steps(experiment, seed, limit_s, elects=tests_election(experiment, catalogue()), stretch=stretch)
     if not faults:
         raise BadInput(f"{experiment.name}: the file's promises and `exclude` allow no fault.")
-    return _with_faults(plan, faults, seed, _time_limit(limit_s))
+    return _with_faults(plan, faults, seed, _time_limit(limit_s), AS_PLAN)
 
 
 def _has_default_plan(experiment: ServiceExperiment) -> bool:
@@ -400,6 +405,7 @@ def _with_faults(plan: Plan, faults: Sequence[FaultTable], seed: int, *settings:
         "wait_for_recovery": True,
         "duration": duration_text(duration_s),
         "seed": seed,
+        f"{GENERATED}.is_plan": False,
     }
     if plan.experiment.expect.thresholds:
         adapted = for_chosen_faults(plan.experiment)

@@ -5,7 +5,7 @@
     read       [101, null]       [101, 102], or [101, null] if the service has no such record
     update     [101, 102]        the same
     delete     [101, null]       the same
-    list       null              all values, only as a final read
+    list       null              all values, only while the load is paused or over
 
 The history names a record by the value of its create. Its ID is only an address, which a service may use again after a
 delete. So clients follow three rules, on which the checks rely:
@@ -72,6 +72,12 @@ REPEATS = 3
 
 DELETES_PER_FAULT = 2
 """When a fault starts, each node that serves gets so many deletes of old records, which all replicas have by then."""
+
+OPENING_RECORDS = 6
+"""The step without a fault creates so many records twice at once, and takes as many from create to delete."""
+
+MAX_REPEATS_AT_CHECKPOINT = 16
+"""A checkpoint repeats at most so many of the latest indeterminate writes."""
 
 MAX_RETRIES = 10
 """How often a file may have one request repeated."""
@@ -230,6 +236,42 @@ class Records(Workload):
             return None
         picks = (self._pick_any(random) for _ in range(MAX_PICKS))
         return next(filter(fits, picks), None)
+
+    def opening(self, count: int, random: Random) -> Iterator[list[Invocation]]:
+        """Yield twin creates, the whole life of some records, and races. The twins stay, so that a list shows them."""
+        for number in range(OPENING_RECORDS):
+            if "create" in self.options.retried:
+                first = self.create()
+                yield [first, self._begin(first)]
+            yield from self._whole_life(races_delete=self.options.races_deletes and number % 2 == 1)
+        yield from super().opening(count, random)
+
+    def _whole_life(self, *, races_delete: bool) -> Iterator[list[Invocation]]:
+        """Create, update and delete a record. Every node reads it in between, so that a cache has an old value."""
+        create = self.create()
+        yield [create]
+        record = self._by_name.get(create.value[0])
+        if record is None:
+            return
+        name = record.name
+        yield self.at_every_node([self.read(name)])
+        if "update" in self.options.sends and record.is_live:  # The load may have deleted it meanwhile.
+            yield [self.update(name), self.update(name)]
+            yield self.at_every_node([self.read(name)])
+        if "delete" in self.options.sends and self._may_delete(record):
+            rivals = [self.update(name)] if races_delete else []
+            yield [*rivals, self.delete(name)]
+            yield self.at_every_node([self.read(name)])
+
+    def before_checkpoint(self) -> Iterator[list[Invocation]]:
+        """Repeat the indeterminate writes, whose retries may have met the same fault, and then list the records.
+
+        A service may answer each attempt of a create with the same ID, so that only the list shows a second record.
+        """
+        latest = islice(reversed(self._in_doubt.values()), MAX_REPEATS_AT_CHECKPOINT)
+        yield [self._begin(write) for write in latest if not self._is_deleted(write.value[0])]
+        if "create" in self.options.retried and "list" in self.options.sends:
+            yield [self.list_all()]
 
     def race(self, count: int, random: Random) -> list[Invocation]:
         """Return two creates, which may get one ID, or else conflicting operations on one record."""

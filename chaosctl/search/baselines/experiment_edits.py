@@ -19,7 +19,7 @@ from chaosctl.support.masking import mask
 from chaosctl.support.text import plural
 from chaosctl.support.user_code import UserCode
 
-IGNORED_KEYS = ("name", "description", "highlight", "seed", "swarm", "code_folder")
+IGNORED_KEYS = ("name", "description", "highlight", "seed", "swarm", "code_folder", "whole_plan")
 """Keys of an experiment that do not affect a baseline's runs."""
 
 COMPARABLE_KEYS = ("system", "expect")
@@ -27,6 +27,8 @@ COMPARABLE_KEYS = ("system", "expect")
 
 LOAD_KEYS = (("workload", "kind"), ("workload", "rate"))
 """The keys that change the conditions even if only their default has changed, because clients send other operations."""
+
+CHECKPOINTS = "checkpoints"
 
 OTHER_CONDITIONS = "The baseline was measured under different conditions."
 
@@ -54,7 +56,10 @@ def conditions_of(experiment: Experiment) -> TomlTable:
     """Return the conditions as TOML data. A real baseline keeps only these, as `[system]` may hold secrets."""
     left_out = (*IGNORED_KEYS, *COMPARABLE_KEYS, "generated")
     data = tomllib.loads(dump(experiment.with_code(UserCode())))
-    return {key: mask(value) for key, value in data.items() if key not in left_out}
+    conditions = {key: mask(value) for key, value in data.items() if key not in left_out}
+    if experiment.has_checkpoints:  # The first step and the pauses change the load, but are no keys of the file.
+        conditions[CHECKPOINTS] = True
+    return conditions
 
 
 def edited_conditions(before: TomlTable, now: Experiment) -> tuple[str, list[BaselineEdit]]:
@@ -69,7 +74,7 @@ def edited_conditions(before: TomlTable, now: Experiment) -> tuple[str, list[Bas
     for path, old, new in changed_values(before, conditions):
         if not (has_other_plan and path[0] == "faults"):
             edits.append(_edit(path_text(path), old, new, is_comparable=False))
-    if has_other_plan:
+    if has_other_plan or (old_plan and new_plan and before.get(CHECKPOINTS) != conditions.get(CHECKPOINTS)):
         return OTHER_DEFAULT_PLAN, edits
     return OTHER_CONDITIONS if edits else "", edits
 

@@ -8,6 +8,7 @@ In the order of a run:
     migrations.py       notices a container that exits when it is done
     preflight.py        tries each operation, so that an error in the file never becomes a verdict
     steps.py            applies the faults of a file with `wait_for_recovery` one at a time, with a recovery after each
+    checkpoints.py      begins a plan without a fault, and judges the recording after each of its steps
     step_fitting.py     fits such a step to the system and the machine
     step_faults.py      begins and ends its faults, while step_load.py steers the clients
     step_failover.py    lets a fault outlast a failover that only the clients can see
