@@ -15,7 +15,7 @@ from chaosctl.analysis.findings.blame import describe_fault
 from chaosctl.analysis.findings.losses import active_faults
 from chaosctl.analysis.findings.onset import Onset, onset_of
 from chaosctl.node.file_points import describe_point
-from chaosctl.recording.event_types.runner import Checkpoint
+from chaosctl.recording.event_types.runner import StepJudged
 from chaosctl.recording.events import events_of
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.files.verdict_document import ControlRun, Verdict
@@ -69,14 +69,14 @@ def _place(recording: Recording, onset: Onset) -> str:
 
 
 def _is_plan(recording: Recording) -> bool:
-    return bool(events_of(recording, Checkpoint))
+    return bool(events_of(recording, StepJudged))
 
 
 def _is_after_step(recording: Recording, faults: tuple[FaultPeriod, ...], time_ns: int) -> bool:
     """A step lasts until its checkpoint. If it has none, the next fault ends it."""
     start_ns = faults[-1].start_ns
     later_starts_ns = [fault.start_ns for fault in active_faults(recording, 0) if fault not in faults]
-    checkpoints_ns = [checkpoint.time for checkpoint in events_of(recording, Checkpoint)]
+    checkpoints_ns = [checkpoint.time for checkpoint in events_of(recording, StepJudged)]
     return any(start_ns < end_ns < time_ns for end_ns in [*later_starts_ns, *checkpoints_ns])
 
 
