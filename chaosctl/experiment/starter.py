@@ -23,6 +23,8 @@ from chaosctl.node.pattern import Pattern
 COMMENT_COLUMN = 31
 """Aligns the descriptions of options with the comments in the template."""
 
+_QUICK_PLAN = 'plan = "quick"  # For the pull requests in CI. Without this line, the longer default plan runs.'
+
 _TEMPLATE = """\
 # {name}: {summary}.
 # Check it with `chaosctl validate {file}`, run it with `chaosctl run {file}`.
@@ -123,6 +125,8 @@ class Example:
     folder: str
     files: tuple[str, ...]
     advice: str
+    gate: str = ""
+    """The experiment that passes, and so is the model of a file for CI. Its copy gets the quick plan."""
     needs_drivers: bool = False
     """Whether the program imports database drivers, which the user installs beside chaosctl."""
 
@@ -134,6 +138,9 @@ class Example:
         """
         source = packaged_folder("examples") / self.folder
         texts = {Path(name): (source / name).read_text(encoding="utf-8") for name in self.files}
+        if self.gate:
+            top_keys, tables = texts[Path(self.gate)].split("\n\n", 1)
+            texts[Path(self.gate)] = f"{top_keys}\n{_QUICK_PLAN}\n\n{tables}"
         if self.needs_drivers and not _is_environment_active():
             return {path: text.replace('"python3"', toml_text(sys.executable)) for path, text in texts.items()}
         return texts
@@ -147,6 +154,7 @@ EXAMPLES = {
         "  Find the bug:  chaosctl run notes.toml\n"
         "  The fix:       log-deletes.toml starts the service with --log-deletes.\n"
         "  Test the fix:  chaosctl run log-deletes.toml",
+        gate="log-deletes.toml",
     ),
     "service": Example(
         "kvd",
@@ -155,6 +163,7 @@ EXAMPLES = {
         "  Find the bug:  chaosctl run kvd.toml\n"
         "  The fix:       majority.toml starts the store with --majority.\n"
         "  Test the fix:  chaosctl run majority.toml",
+        gate="majority.toml",
     ),
     "election": Example(
         "election",
@@ -163,6 +172,7 @@ EXAMPLES = {
         "  Find the bug:  chaosctl run election.toml\n"
         "  The fix:       check-quorum.toml starts the nodes with --check-quorum.\n"
         "  Test the fix:  chaosctl run check-quorum.toml",
+        gate="check-quorum.toml",
     ),
     "application": Example(
         "tickets",

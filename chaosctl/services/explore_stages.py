@@ -50,12 +50,12 @@ from chaosctl.search.sweep import Sweep, SweepOptions
 from chaosctl.services.crash_points.chain import CrashChain, faults_of
 from chaosctl.services.crash_points.search import PointSearch
 from chaosctl.services.deployment.steps import CRASH_POINTS, HAS_PROOF, TIME_IS_USED
-from chaosctl.services.experiment.default_plan import DefaultPlan, default_plan
+from chaosctl.services.experiment.default_plan import default_plan
 from chaosctl.services.experiment.defaults import tests_election
 from chaosctl.services.experiment.drawn_steps import draw_steps
 from chaosctl.services.experiment.model import ServiceExperiment
 from chaosctl.services.experiment.step import steps_of
-from chaosctl.services.experiment.timetable import STEP_INTERVAL_S
+from chaosctl.services.experiment.timetable import STEP_INTERVAL_S, Timetable
 from chaosctl.services.experiment.watched_files import why_no_crash_points
 from chaosctl.services.process.call_filter import can_filter
 from chaosctl.support.errors import BadInput
@@ -97,7 +97,7 @@ def explore_service(plan: Plan, options: ExploreOptions, _results: Path, display
         plan = _with_faults(plan, _whole_default_plan(plan).faults, plan.seed, AS_PLAN)
 
     sweep = Sweep(experiment, SweepOptions(plan.seed, count=None, is_exploration=True), is_series=True)
-    sweep.skips_own_faults = bool(experiment.faults) and not has_default_plan
+    sweep.skips_own_faults = bool(experiment.faults) and not has_default_plan and experiment.plan == "default"
     search = PointSearch(
         experiment, random_stream(plan.seed, "points"), is_thorough=bool(options.seconds), max_trials=options.limit
     )
@@ -386,7 +386,7 @@ def _has_default_plan(experiment: ServiceExperiment) -> bool:
     return bool(planned) and [*map(as_written, planned)] == [*map(as_written, experiment.faults)]
 
 
-def _whole_default_plan(plan: Plan) -> DefaultPlan:
+def _whole_default_plan(plan: Plan) -> Timetable:
     """Return what the file would get without its own faults and `duration`."""
     experiment = _experiment_of(_with_faults(plan, [], plan.seed)).model_copy(update={"duration": None})
     return default_plan(experiment, elects=tests_election(experiment, catalogue()))
@@ -402,6 +402,7 @@ def _with_faults(plan: Plan, faults: Sequence[FaultTable], seed: int, *settings:
     duration_s = max(round(max(ends_s, default=0) + STEP_INTERVAL_S, 3), plan.experiment.workload.stages_s)
     values = {
         "faults": [as_written(fault) for fault in faults],
+        "plan": "default",
         "wait_for_recovery": True,
         "duration": duration_text(duration_s),
         "seed": seed,

@@ -45,7 +45,7 @@ from chaosctl.applications.oracle.next_step import SampleAgain, next_step
 from chaosctl.applications.records.trials import Injection, RecoveryResult, ScenarioResult, Trial
 from chaosctl.experiment.suggestions import unknown_name_text
 from chaosctl.faults.schedule import Schedule
-from chaosctl.services.experiment.default_plan import OUTAGE_S
+from chaosctl.services.experiment.plan_rows import OUTAGE_S
 from chaosctl.services.requests.logs import LOG_DELAY_S
 from chaosctl.support.text import as_clause
 from chaosctl.support.units import to_ns

@@ -15,7 +15,7 @@ from chaosctl.applications.plan.requests import RequestMessages, in_turns, trigg
 from chaosctl.applications.records.exploration import PlannedTrial
 from chaosctl.applications.records.warm_up import CLIENTS, UsualMessage
 from chaosctl.experiment.values import Range
-from chaosctl.services.experiment.default_plan import OUTAGE_S
+from chaosctl.services.experiment.plan_rows import OUTAGE_S
 from chaosctl.support.answer_labels import asked_label
 
 RESTART_AFTER_S = 0.01

@@ -43,6 +43,7 @@ from chaosctl.recording.event_types.runner import (
     NoFileDamaged,
     NotTried,
     OutsideTraffic,
+    QuickPlan,
     ScenarioLearned,
     StepEnded,
     UnlabelledTraffic,
@@ -118,6 +119,9 @@ def circumstances(recording: Recording, tried_elsewhere: Collection[str] = ()) -
     """Yield sentences on why faults were left out, how the run went, and how to test more."""
     untried = {name: why for name, why in not_tried(recording).items() if name not in tried_elsewhere}
     yield from (f"Not tried: {text}." for text in _by_reason(untried))
+    for plan in events_of(recording, QuickPlan):
+        if plan.left_to_default_plan:
+            yield f"Only the default plan has these steps: {', '.join(plan.left_to_default_plan)}."
     yield from _damage_notes(recording)
     yield from (event.why for event in events_of(recording, CallRefused, OutsideTraffic, UnreadTraffic))
     yield from _extended_faults(recording)

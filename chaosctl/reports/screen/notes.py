@@ -18,7 +18,7 @@ from chaosctl.analysis.findings.gravity import Gravity, gravity_of
 from chaosctl.analysis.metrics.demand import demand_of
 from chaosctl.analysis.metrics.outages import outages_of
 from chaosctl.experiment.suggestions import join_names
-from chaosctl.recording.event_types.runner import FaultLengthened, RateChosen, ScenarioLearned
+from chaosctl.recording.event_types.runner import FaultLengthened, PowerNotCut, QuickPlan, RateChosen, ScenarioLearned
 from chaosctl.recording.events import events_of
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.files.verdict_document import Verdict, VerdictDocument
@@ -49,7 +49,7 @@ from chaosctl.reports.timeline.shown_outages import length_of, listed_outages, l
 from chaosctl.reports.wording.formatting import CLIENT_KINDS
 from chaosctl.reports.wording.numbers import value_text
 from chaosctl.support.grouping import first_of_each
-from chaosctl.support.text import join_sentences, printable
+from chaosctl.support.text import as_clause, join_sentences, printable
 from chaosctl.support.units import NS_PER_S, to_ns
 
 LINE_CHARS = 68
@@ -184,15 +184,25 @@ def _untested_notes(run: StoredRun, verdict: VerdictDocument) -> list[NoteLine]:
         return _labelled(DETAIL, untested_notes(recording))
     names = list(dict.fromkeys([*largest_gaps(recording), *not_tried(recording)]))
     hidden_loss = "lost writes: later writes could hide them" if may_hide_loss(run) else ""
-    notes = _labelled("Untested", [hidden_loss, *untested(recording), _one_line_of(names)])
-    return notes + _labelled(DETAIL, circumstances(recording))
+    limits = [hidden_loss, *gaps_of_quick_plan(recording), *untested(recording), _one_line_of(names)]
+    return _labelled("Untested", limits) + _labelled(DETAIL, circumstances(recording))
 
 
-def _one_line_of(names: list[str]) -> str:
+def gaps_of_quick_plan(recording: Recording) -> Iterator[str]:
+    """Yield a power cut that the quick plan could not inject, and the steps that it leaves to the default plan."""
+    for plan in events_of(recording, QuickPlan):
+        for event in events_of(recording, PowerNotCut):
+            yield f"the power cut: {as_clause(event.why)}"
+        if plan.left_to_default_plan:
+            lead = "left to the default plan: "
+            yield lead + _one_line_of(list(plan.left_to_default_plan), LINE_CHARS - len(lead))
+
+
+def _one_line_of(names: list[str], max_chars: int = LINE_CHARS) -> str:
     """Return "pause, delay and failover", or "pause, delay and 7 more" if the names are too long."""
     shown = list(names)
     hidden: list[str] = []
-    while len(shown) > 1 and len(join_names([*shown, *hidden])) > LINE_CHARS:
+    while len(shown) > 1 and len(join_names([*shown, *hidden])) > max_chars:
         shown.pop()
         hidden = [f"{len(names) - len(shown)} more"]
     return join_names([*shown, *hidden]) if names else ""

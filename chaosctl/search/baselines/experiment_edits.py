@@ -32,6 +32,8 @@ CHECKPOINTS = "checkpoints"
 
 OTHER_CONDITIONS = "The baseline was measured under different conditions."
 
+OTHER_PLAN = "The baseline was measured with another plan, whose numbers are not comparable. Save a new baseline."
+
 OTHER_DEFAULT_PLAN = (
     "The default plan has changed since the baseline was saved, through an upgrade of chaosctl or an edit of the file. "
     "Save a new baseline."
@@ -68,6 +70,9 @@ def edited_conditions(before: TomlTable, now: Experiment) -> tuple[str, list[Bas
     The user has not written the faults of a default plan, so one edit stands for all their keys.
     """
     conditions = conditions_of(now)
+    old_name, new_name = before.get("plan", "default"), conditions.get("plan", "default")
+    if old_name != new_name and _default_plan_in(before) and _default_plan_in(conditions):
+        return OTHER_PLAN, [_edit("plan", old_name, new_name, is_comparable=False)]
     old_plan, new_plan = _default_plan_in(before), _default_plan_in(conditions)
     has_other_plan = bool(old_plan and new_plan) and old_plan != new_plan
     edits = [_edit_of_plan(old_plan, new_plan)] if has_other_plan else []

@@ -14,12 +14,12 @@ from chaosctl.faults.link_faults import LinkFault
 from chaosctl.faults.network.link import LinkEnds
 from chaosctl.faults.node_faults import Crash, Disk, Pause
 from chaosctl.faults.partition import Partition
-from chaosctl.recording.event_types.runner import FaultLengthened, NotTried
+from chaosctl.recording.event_types.runner import FaultLengthened, NotTried, PowerNotCut
 from chaosctl.runner.subjects.deployment import Parts
 from chaosctl.services.deployment.leaders import Leaders
 from chaosctl.services.experiment.connections import transport_of
-from chaosctl.services.experiment.default_plan import FAILOVER_S
 from chaosctl.services.experiment.model import ServiceExperiment
+from chaosctl.services.experiment.plan_rows import FAILOVER_S
 from chaosctl.services.experiment.step import FaultStep, steps_of
 from chaosctl.services.process.call_filter import can_filter
 from chaosctl.support.units import NS_PER_S, to_ns
@@ -99,11 +99,13 @@ class StepFitter:
         if not (isinstance(fault, Crash) and fault.disk == POWER_CUT and fault.adaptive):
             return fault
         if self._why_no_power_cut:
-            self._journal.event(NotTried, fault=fault.name or "", why=self._why_no_power_cut)
+            why = self._why_no_power_cut
         elif not any(map(self._members.has_files, self._members.names)):
-            self._journal.event(NotTried, fault=fault.name or "", why="no node has stored anything in {data}")
+            why = "no node has stored anything in {data}"
         else:
             return fault
+        self._journal.event(NotTried, fault=fault.name or "", why=why)
+        self._journal.event(PowerNotCut, fault=fault.name or "", why=why)
         # The crash needs a name of its own, because the report lists the power cut as not tried.
         return fault.model_copy(update={"name": f"crash-for-{fault.name}", "disk": "keep"})
 

@@ -31,8 +31,9 @@ from chaosctl.faults.partition import Partition
 from chaosctl.node.pattern import majority
 from chaosctl.node.seeds import random_stream
 from chaosctl.services.experiment.connections import has_peers
-from chaosctl.services.experiment.default_plan import FAILOVER_S, HEAD_START_S, MAX_DELAY_S, OUTAGE_S, planned_steps
+from chaosctl.services.experiment.default_plan import HEAD_START_S, MAX_DELAY_S, planned_steps
 from chaosctl.services.experiment.model import ServiceExperiment, ServiceSystem
+from chaosctl.services.experiment.plan_rows import FAILOVER_S, OUTAGE_S
 from chaosctl.services.experiment.skipped_steps import (
     CRASH_ALL_STEP,
     POWER_CUT_STEP,

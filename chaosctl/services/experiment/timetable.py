@@ -3,7 +3,7 @@
 Each fault then says in its own keys all that it does. So a saved file needs no knowledge of the plan that it came from.
 """
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import NamedTuple
 
 from chaosctl.experiment.fault_table import ONE_LEADER
@@ -34,6 +34,11 @@ class PlannedStep(NamedTuple):
     """The fault with which it forms a pair (step.py)."""
 
     @property
+    def reported_name(self) -> str:
+        """A pair is known by the name of its second fault."""
+        return (self.during or self).name
+
+    @property
     def step_length_s(self) -> float:
         return max(self.length_s, self.during.length_s if self.during else 0)
 
@@ -47,6 +52,35 @@ class PlannedStep(NamedTuple):
             return True
         is_named = any(word in words for word in (self.name, self.fault.kind, *self.fault.model_fields_set))
         return is_named or bool(self.during and self.during.is_among(words))
+
+
+class Timetable(NamedTuple):
+    """The faults of a plan, the duration that they need, and why there are no others."""
+
+    faults: list[Fault]
+    duration_s: float
+    left_out: dict[str, str]
+
+
+def fit_steps(
+    steps: Sequence[PlannedStep], duration_s: float | None, left_out: Mapping[str, str], *, elects: bool
+) -> Timetable:
+    """Return the timetable of these steps, for the `duration` of a file.
+
+    Without a duration, the plan takes as long as its steps need. Otherwise we keep the steps that fit, and stretch them
+    until they fill that time.
+    """
+    reasons = dict(left_out)
+    kept = list(steps)
+    fitting: list[PlannedStep] = []
+    for step in sorted(steps, key=lambda step: step.rank):
+        if not duration_s or needed_s([*fitting, step]) <= duration_s:
+            fitting.append(step)
+        else:
+            kept.remove(step)
+            reasons[step.reported_name] = "`duration` is too short. Remove it to run the whole plan"
+    duration_s = duration_s or needed_s(kept)
+    return Timetable(schedule(kept, duration_s / needed_s(kept), elects=elects), duration_s, reasons)
 
 
 def data_after(stop: StopKind) -> str:
