@@ -520,11 +520,14 @@ class Records(Workload):
         if invocation is self._rejected_step:  # It has never begun.
             return None
         name, _value = invocation.value
+        # The first attempt of a create has had its read-back, and `follow_up` reads what a repeat may have changed.
+        is_repeated_create = invocation.f == "create" and name in self._by_name and name in self._repeated_values
         if invocation.f == "delete":
             self._observe_delete(name, outcome)
         else:
             self._observe_write(invocation, outcome)
-        if name in self._by_name and (outcome.type != "fail" or _has_found_nothing(outcome)):
+        may_have_changed = outcome.type != "fail" or _has_found_nothing(outcome)
+        if name in self._by_name and may_have_changed and not is_repeated_create:
             self._unread[name] = None
         return None
 

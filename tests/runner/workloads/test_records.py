@@ -197,3 +197,16 @@ def test_a_script_writes_a_value_again_only_as_a_promised_retry(options, first_o
         assert not workload.admit_scripted(create)
         workload.observe(create, Outcome(outcome, [value, value, f"id-{value}"]))
     assert (workload.admit_scripted(workload.scripted(*second)) == "") == is_sent
+
+
+def test_a_repeated_create_gets_one_read_and_no_second_read_back():
+    workload = records(sends=("create", "read"), retried=("create",), create_retries=2)
+    create = acknowledge(workload, workload.create())
+    assert len(workload.read_back()) == len(NODES)
+
+    workload.saw_fault(is_start=True)
+    repeat = acknowledge(workload, workload.follow_up(create, "n1"))
+
+    assert (repeat.f, repeat.value) == ("create", create.value)
+    assert workload.follow_up(repeat, "n1").f == "read"
+    assert not workload.read_back()
