@@ -34,7 +34,13 @@ class Resurrection(NamedTuple):
     delete: Write
     reads: list[Read]
     proof: Read | None
-    """The first of them that shows that the value came back. None if the delete may only have been late."""
+    """The first of them that shows that the delete is lost. None if it may only have been late."""
+    first: Read
+    """The earliest of them that is wrong. Where reads may be stale, that is `proof`."""
+    racing_write: Write | None
+    """The write of the value that `first` returned, if it was not over when the delete was sent."""
+    has_stayed: bool
+    """Whether the value never left, as far as reads show: no fault and no racing write can have brought it back."""
 
 
 class Resurrections(NamedTuple):
@@ -107,7 +113,33 @@ class _Key:
         reviving = [read for read in self.reads_after(delete) if not values.isdisjoint(self.returned[read])]
         if set(reviving).isdisjoint(self.deciding_reads(delete)):
             return None
-        return Resurrection(delete, reviving, self.proof_of_return(delete, values, reviving))
+        proof = self.proof_of_return(delete, values, reviving)
+        earliest = min(reviving, key=lambda read: read.call.last.index)
+        first = proof if proof and may_read_stale(self.info) else earliest
+        racing_write = self._racing_write(delete, values & self.returned[first])
+        has_stayed = not racing_write and not self._may_have_left(delete, values, first)
+        return Resurrection(delete, reviving, proof, first, racing_write, has_stayed)
+
+    def _racing_write(self, delete: Write, values: set[Hashable]) -> Write | None:
+        attempts = [write for value in values for write in self.writes_by_value[value]]
+        if any(write.ack_index < delete.invocation_index for write in attempts):
+            return None
+        racing = [write for write in attempts if write.call.last.index > delete.invocation_index]
+        return min(racing, key=lambda write: write.invocation_index, default=None)
+
+    def _may_have_left(self, delete: Write, values: set[Hashable], read: Read) -> bool:
+        """Return whether a node was seen without the values before this read returned one, or a fault came between.
+
+        Where reads must not be stale, only the node of the read counts, because each replica may have its own cache.
+        """
+        earlier = [each for each in self.reads_after(delete) if each.call.last.index < read.invocation_index]
+        nodes_without = {each.call.node for each in earlier if values.isdisjoint(self.returned[each])}
+        if read.call.node in nodes_without or (nodes_without and may_read_stale(self.info)):
+            return True
+        if delete.effect_index == END_OF_TIME:  # It was only accepted, and has never shown.
+            return False
+        faults = Phases.of(self.recording).faults
+        return any(fault.start_ns <= read.call.ended_ns and delete.call.sent_ns <= fault.end_ns for fault in faults)
 
     def deciding_reads(self, delete: Write) -> list[Read]:
         """Return the reads that must reflect a delete."""
@@ -189,7 +221,10 @@ class _Key:
         return {read.call.node for read in reads if read.call.last.index < delete.invocation_index}
 
     def proof_of_return(self, delete: Write, values: set[Hashable], reviving: list[Read]) -> Read | None:
-        """Return the first read that is more than late: after a miss at its node, after a new fault, or at the end."""
+        """Return the first read that is more than late: after a miss at its node, after a new fault, or at the end.
+
+        It shows that the damage lasts, and does not date it: the fault may only have come between two wrong reads.
+        """
         gone_indexes: dict[str, int] = {}
         for read in self.reads_after(delete):
             if values.isdisjoint(self.returned[read]):

@@ -14,6 +14,11 @@ MISSED_WRITES: tuple[CountedAnomaly, ...] = (*MISSING_WRITES, "stale-reads")
 CAME_BACK = "came back"
 """The effect of a lost delete. Unlike other effects it is a verb, so it needs no "was" before it."""
 
+STILL_RETURNED = "still returned"
+"""The effect of a lost delete whose value never left, as when a cache keeps it."""
+
+UNDONE_DELETE = (CAME_BACK, STILL_RETURNED)
+
 
 def at_least_one(
     finding: CheckResult, unit: str, effect: str, counted_as: tuple[CountedAnomaly, ...] = ()

@@ -7,7 +7,7 @@ gravest kind, and shrinking must keep that kind, so that a lost write does not s
 from collections.abc import Mapping, Sequence
 from enum import IntEnum, auto
 
-from chaosctl.analysis.findings.damage import CAME_BACK
+from chaosctl.analysis.findings.damage import UNDONE_DELETE
 from chaosctl.recording.files.verdict_document import CheckResult, Damage, Rank, Verdict
 from chaosctl.support.units import END_OF_TIME
 
@@ -68,8 +68,8 @@ def violated_by_ns(failed: CheckResult) -> int:
 
 
 def tells_resurrection(failed: CheckResult) -> bool:
-    """Return whether a check has found that something deleted came back."""
-    return any(damage.effect == CAME_BACK for damage in failed.damage)
+    """Return whether a check has found that something deleted came back, or never left."""
+    return any(damage.effect in UNDONE_DELETE for damage in failed.damage)
 
 
 def _is_loss(damage: Damage) -> bool:

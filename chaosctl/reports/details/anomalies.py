@@ -24,7 +24,7 @@ from chaosctl.analysis.facts.resurrections import resurrections_of
 from chaosctl.analysis.facts.visibility import visibility_of
 from chaosctl.analysis.facts.visibility.registers import conflict_losers
 from chaosctl.analysis.facts.visibility.unreplicated import state_of_lost
-from chaosctl.analysis.findings.damage import CAME_BACK
+from chaosctl.analysis.findings.damage import UNDONE_DELETE
 from chaosctl.analysis.findings.gravity import by_gravity, gravity_of, tells_resurrection
 from chaosctl.analysis.metrics.consistency import checked_reads, lost_writes
 from chaosctl.analysis.verdict.checking import skipped_checks
@@ -94,7 +94,7 @@ def _anomalies_of_check(
     shown = [kind for kind in forbidden if kind in counted]
     anomalies = [FoundAnomaly(counted[kind].text, name, counted_as=kind, damage=counted[kind]) for kind in shown]
     for damage in check.damage:
-        if damage.effect == CAME_BACK or set(forbidden).isdisjoint(damage.counted_as):
+        if damage.effect in UNDONE_DELETE or set(forbidden).isdisjoint(damage.counted_as):
             anomalies.append(FoundAnomaly(damage.text, name, damage=damage))
     if not anomalies and is_user_file(name) and is_about_consistency(check):
         return [FoundAnomaly(as_clause(check.claim), name)]  # Only its author knows what its failure means.

@@ -10,10 +10,9 @@ from chaosctl.analysis.checks.final_reads import why_still_deferred, why_still_l
 from chaosctl.analysis.checks.needs import CompleteRun, Succeeded
 from chaosctl.analysis.facts.deletes import may_read_stale
 from chaosctl.analysis.facts.resurrections import Resurrection, resurrections_of
-from chaosctl.analysis.facts.visibility.accesses import Read
 from chaosctl.analysis.facts.visibility.lag import settle_time_ns
 from chaosctl.analysis.findings.advice import too_few_operations
-from chaosctl.analysis.findings.damage import CAME_BACK, MISSED_WRITES, MISSING_WRITES
+from chaosctl.analysis.findings.damage import CAME_BACK, MISSED_WRITES, MISSING_WRITES, STILL_RETURNED
 from chaosctl.analysis.findings.result import Anomaly, CheckResult, Damage, Rank, passed, violated
 from chaosctl.recording.calls import Call
 from chaosctl.recording.files.verdict_document import Overdue
@@ -26,7 +25,8 @@ class NoResurrection(Check):
     """A deleted record or key, or an element that was removed from a set, never comes back.
 
     It fails if a read that began after the acknowledged delete returns the old value. The usual causes are a delete
-    that is missing from a log or a snapshot, and a replica that missed the delete and finds no tombstone.
+    that is missing from a log or a snapshot, a replica that missed the delete and finds no tombstone, a cache that
+    keeps the record, and an update that races with the delete.
 
     Over HTTP, a delete that found nothing counts as acknowledged too, because a proxy may have repeated it.
 
@@ -57,10 +57,8 @@ class NoResurrection(Check):
 
 def judge_resurrections(recording: Recording, cases: Sequence[Resurrection]) -> CheckResult:
     """Return the result for these cases, of which there is at least one."""
-    if not any(case.proof for case in cases):
-        return _report(recording, [(case, case.reads[0]) for case in cases], "returned by a stale read")
-    finding = _report_proven(recording, cases)
-    if not may_read_stale(recording.info):
+    finding = _report(recording, cases)
+    if not (may_read_stale(recording.info) and any(case.proof for case in cases)):
         return finding
     oldest = min(cases, key=lambda case: case.delete.ack_index)  # The delete may still be on its way.
     since_ns, until_ns = oldest.delete.call.ended_ns, max(oldest.reads[-1].call.sent_ns, recording.info.end_ns + 1)
@@ -69,39 +67,64 @@ def judge_resurrections(recording: Recording, cases: Sequence[Resurrection]) -> 
 
 
 def report_resurrections(recording: Recording) -> CheckResult:
-    """Return the finding for what came back. Something must have."""
-    return _report_proven(recording, resurrections_of(recording).cases)
+    """Return the finding for the lost deletes. There must be one."""
+    return _report(recording, resurrections_of(recording).cases)
 
 
-def _report_proven(recording: Recording, cases: Sequence[Resurrection]) -> CheckResult:
-    proven = [(case, case.proof) for case in cases if case.proof]
-    return replace(_report(recording, proven, CAME_BACK), tells_loss=True)
-
-
-def _report(recording: Recording, cases: Sequence[tuple[Resurrection, Read]], effect: str) -> CheckResult:
+def _report(recording: Recording, cases: Sequence[Resurrection]) -> CheckResult:
     """Report the case that a read has shown first."""
+    info = recording.info
+    lost = [case for case in cases if case.proof]
+    if _have_stayed(info, cases):
+        effect = STILL_RETURNED
+    elif lost:
+        effect, cases = CAME_BACK, lost
+    else:
+        effect = "returned by a stale read"
     damage = Damage.of_cases(
-        (read.call.ended_ns for _case, read in cases),
-        _unit(recording.info),
+        (case.first.call.ended_ns for case in cases),
+        _unit(info),
         effect,
         out_of=resurrections_of(recording).compared_count,
-        counted_as=MISSING_WRITES if effect == CAME_BACK else MISSED_WRITES,
+        counted_as=MISSING_WRITES if lost else MISSED_WRITES,
     )
-    case, read = min(cases, key=lambda each: each[1].call.last.index)
-    deleted, found = _what_happened(recording.info, case.delete.call, read.call)
-    evidence = [operation_evidence(case.delete.call.last, deleted), operation_evidence(read.call.last, found)]
-    if may_read_stale(recording.info) and not read.call.invoked.final:  # Only a final read shows that it stays.
+    case = min(cases, key=lambda each: each.first.call.last.index)
+    deleted, found = _what_happened(info, case, case.first.call)
+    evidence = [operation_evidence(case.delete.call.last, deleted), operation_evidence(case.first.call.last, found)]
+    if may_read_stale(info) and not case.first.call.invoked.final:  # Only a final read shows that it stays.
         last = case.reads[-1].call
-        evidence.append(operation_evidence(last.last, _what_happened(recording.info, case.delete.call, last)[1]))
-    return violated(f"{damage.text}: {deleted}, but {found}.", *evidence, resurrected=len(cases)).with_damage(damage)
+        evidence.append(operation_evidence(last.last, _what_happened(info, case, last)[1]))
+    finding = violated(f"{damage.text}: {deleted}, but {found}.", *evidence, resurrected=len(cases))
+    return _with_racing_write(replace(finding, tells_loss=bool(lost)).with_damage(damage), info, case)
+
+
+def _have_stayed(info: RunInfo, cases: Sequence[Resurrection]) -> bool:
+    """Return whether "came back" would be wrong. Where reads may be stale, some are bound to miss a short absence."""
+    if may_read_stale(info):
+        return all(case.has_stayed for case in cases)
+    return any(case.has_stayed for case in cases)
+
+
+def _with_racing_write(finding: CheckResult, info: RunInfo, case: Resurrection) -> CheckResult:
+    """Cite the update that has raced with the delete of a record, if a read returned its value."""
+    if case.racing_write is None or info.data_type != "records":
+        return finding
+    update, delete = case.racing_write.call, case.delete.call
+    value = value_text(case.racing_write.value)
+    raced = operation_evidence(update.last, f"{caller_name(update)} raced the delete with an update to {value}")
+    deleted, *reads = finding.evidence
+    finding = replace(finding, evidence=[deleted, raced, *reads])
+    finding = finding.with_detail(f"The update to {value} had raced the delete.")
+    return finding.with_conflict(min(update.sent_ns, delete.sent_ns), max(update.ended_ns, delete.ended_ns))
 
 
 def _unit(info: RunInfo) -> str:
     return {"records": "deleted record", "register": "deleted key"}.get(info.data_type, "removed element")
 
 
-def _what_happened(info: RunInfo, delete: Call, read: Call) -> tuple[str, str]:
+def _what_happened(info: RunInfo, case: Resurrection, read: Call) -> tuple[str, str]:
     """Return a clause for the delete, and one for the read."""
+    delete = case.delete.call
     is_keyed = info.semantics is None or info.semantics.is_keyed
     key, argument = delete.invoked.value if is_keyed else (None, delete.invoked.value)
     remark = ", which found nothing" if delete.error else ""
@@ -109,7 +132,8 @@ def _what_happened(info: RunInfo, delete: Call, read: Call) -> tuple[str, str]:
         name = key_name(delete, key) if is_keyed else "the value"
         value = value_text(read.result[1] if is_keyed else read.result)
         deleted = f"{caller_name(delete)} deleted {name} through {delete.node}{remark}"
-        return deleted, f"{read.node} returned {name} again: {value}"
+        returned = f"still returned {name}" if case.has_stayed else f"returned {name} again"
+        return deleted, f"{read.node} {returned}: {value}"
     element = f"element {value_text(argument)}"
     origin = f" from {key_name(delete, key)}" if is_keyed else ""
     removed = f"{caller_name(delete)} removed {element}{origin} through {delete.node}{remark}"

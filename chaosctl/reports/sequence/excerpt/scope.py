@@ -154,6 +154,10 @@ def _faults_to_blame(
     named = [fault for fault in phases.faults if fault.row.occurrence in occurrences]
     if named:
         return named[-MAX_FAULTS:]
+    if check.conflict_ns is not None:
+        since_ns, until_ns = check.conflict_ns
+        met = [fault for fault in phases.faults if fault.start_ns <= until_ns and since_ns <= fault.end_ns]
+        return met[-MAX_FAULTS:]
 
     begun = [fault for fault in phases.faults if fault.start_ns <= last_ns]
     active = [fault for fault in begun if fault.end_ns >= first_ns]
@@ -184,6 +188,8 @@ def _cited_calls(recording: Recording, check: CheckResult) -> list[Call]:
         cited.append(check.contradiction.until)  # Up to this response, which may be a later one, the history is valid.
     elif check.cycle is not None:
         cited = [step.before for step in check.cycle.steps[:MAX_PIECES]]
+    elif check.conflict_ns is not None:  # Its requests may look alike, and only together make the violation.
+        cited = [row for piece in check.evidence for row in piece.operations]
     else:
         cited = _typical_rows(check.evidence)
     return [by_row[index] for index in cited if index in by_row]
