@@ -1,0 +1,179 @@
+"""The screen of a service says whether a fault was needed, and tells the requests that conflict."""
+
+import msgspec
+import pytest
+
+from chaosctl.analysis.findings.onset import onset_of
+from chaosctl.analysis.metrics import measure_all
+from chaosctl.analysis.verdict.decide import judge
+from chaosctl.experiment.model import ExpectTable
+from chaosctl.recording.files.verdict_document import ControlRun, Verdict
+from chaosctl.reports.details.anomalies import failed_checks
+from chaosctl.reports.screen.answer import answer_of
+from chaosctl.reports.screen.steps import steps_of
+from tests.analysis.checks.record_histories import records_run
+from tests.analysis.metrics.run_builder import MS, RunBuilder
+
+FAULTS_MS = {"first": 1000, "second": 3000, "third": 5000}
+NO_FAULT = "No fault was needed"
+
+VIOLATIONS = {
+    "linearizable": ("key-value", lambda number: [("write", [number, 7]), ("read", [number, 8 + number])]),
+    "at-most-once": ("queue", lambda number: [("enqueue", number), ("dequeue", number), ("dequeue", number)]),
+    "unique-ids": ("unique-ids", lambda number: [("generate", number), ("generate", number)]),
+    "counter-bounds": ("g-counter", lambda number: [("add", 1), ("read", 100 * 10**number)]),
+    "set-full": ("g-set", lambda number: [("add", number), ("read", [*range(number + 1), 100 + number])]),
+}
+"""For each check, a workload and the operations of a violation. Each number gives another one."""
+
+
+@pytest.fixture
+def judged(store):
+    def judge_and_store(builder, *checks):
+        builder.recording.operations.sort(key=lambda row: row.time)
+        verdict = judge(builder.recording, ExpectTable(), checks, measure_all(builder.recording))
+        run = store(builder, msgspec.to_builtins(verdict))
+        assert failed_checks(run), verdict.why
+        return run
+
+    return judge_and_store
+
+
+def stepwise(workload, *, is_plan=False):
+    """Return a run with three steps. Each fault lasts 500 ms, and its step ends 400 ms later."""
+    info = {"subject_kind": "service", "waits_for_recovery": True, "leader_event": None, "pattern": ""}
+    builder = RunBuilder(1, workload=workload, recovery_timeout_ns=1000 * MS, **info)
+    for name, start_ms in FAULTS_MS.items():
+        builder.fault(start_ms, start_ms + 500, "pause", name=name, targets=["n1"])
+        builder.event(start_ms + 900, "", "step_ended", "runner", fault=name, has_recovered=True)
+        if is_plan:
+            builder.event(start_ms + 950, "", "step_judged", "runner", step=name)
+    return builder
+
+
+def violated_at(check, *times_ms, is_plan=False):
+    workload, operations_of = VIOLATIONS[check]
+    builder = stepwise(workload, is_plan=is_plan)
+    for number, at_ms in enumerate(times_ms):
+        for position, (f, value) in enumerate(operations_of(number)):
+            builder.call(at_ms + 10 * position, 5, f=f, value=value)
+    return builder
+
+
+def named_faults(text):
+    return [name for name in FAULTS_MS if f"fault {name}" in text or f"step {name}" in text]
+
+
+def story_of(run):
+    return " | ".join(step.text for step in steps_of(run))
+
+
+@pytest.mark.parametrize("check", VIOLATIONS)
+@pytest.mark.parametrize(("first_ms", "fault"), [(500, None), (1600, "first"), (3100, "second")])
+def test_the_first_of_several_violations_says_whether_a_fault_was_needed(judged, check, first_ms, fault):
+    run = judged(violated_at(check, first_ms, 5600), check)
+    answer = answer_of(run)
+    assert (NO_FAULT in answer) == (fault is None)
+    assert named_faults(answer) == ([fault] if fault else [])
+    assert ("paused" in story_of(run)) == bool(fault)
+    assert ", so " not in answer
+
+
+@pytest.mark.parametrize(("at_ms", "words"), [(3600, "in the step second"), (4500, "after the step second")])
+def test_a_step_of_a_plan_ends_at_its_checkpoint(judged, at_ms, words):
+    assert words in answer_of(judged(violated_at("linearizable", at_ms, is_plan=True), "linearizable"))
+
+
+@pytest.mark.parametrize("result", list(Verdict))
+def test_only_a_control_that_fails_too_clears_the_fault(judged, result):
+    run = judged(violated_at("linearizable", 3600, is_plan=True), "linearizable")
+    control = ControlRun(without=("second",), is_fault_free=True, checks={"linearizable": result}, requests=417)
+    run = msgspec.structs.replace(run, controls=[control])
+
+    assert named_faults(answer_of(run)) == ["second"]
+    assert (NO_FAULT in answer_of(run)) == (result is Verdict.FAIL)
+    assert ("417" in answer_of(run)) == (result is Verdict.PASS)
+    assert ("paused" in story_of(run)) == (result is not Verdict.FAIL)
+
+
+@pytest.mark.parametrize(("failing_ms", "faults"), [(5100, ["third"]), (3100, ["third"]), (500, [])])
+def test_a_failed_recovery_follows_its_fault_unless_the_outage_is_older_than_all(judged, failing_ms, faults):
+    builder = stepwise("echo")
+    for at_ms in range(100, 8000, 100):
+        builder.call(at_ms, 5, "ok" if at_ms < failing_ms else "fail:crash", f="echo", value="a")
+    unserved = [{"node": "n1", "kind": "echo", "error": "crash", "is_required": True, "symptom": "refuses"}]
+    wait = {"since_ns": 5500 * MS, "until_ns": 7900 * MS, "timeout_ns": 1000 * MS}
+    run = judged(builder.event(7900, "", "not_recovered", "runner", unserved=unserved, **wait), "progress")
+
+    assert named_faults(answer_of(run)) == faults
+    assert NO_FAULT not in answer_of(run)  # Without the faults, it might have recovered.
+
+
+def onset_in(history, check, **settings):
+    run = records_run(history, **settings)
+    finding = run.check(check)
+    assert finding.result == "fail"
+    return finding, onset_of(finding, run.recording())
+
+
+@pytest.mark.parametrize("check", ["no-resurrection", "durability"])
+@pytest.mark.parametrize(
+    ("after_delete", "needs_no_fault", "came_back"),
+    [
+        ("read 1 1; crash; read 1 1", True, False),
+        ("read 1 none; read 1 1; crash; read 1 1", True, True),
+        ("read 1 none; crash; read 1 1", False, True),
+        ("crash; read 1 1", False, True),
+    ],
+)
+def test_a_deleted_record_is_dated_by_its_first_wrong_read(check, after_delete, needs_no_fault, came_back):
+    finding, onset = onset_in(f"create 1 id=5; delete 1; {after_delete}; final 1 1", check)
+    assert onset.needs_no_fault == needs_no_fault
+    assert ("came back" in finding.why) == came_back
+
+
+@pytest.mark.parametrize(
+    ("history", "check", "cited_count", "is_without_fault"),
+    [
+        ("create 1 id=5; delete 1 slow; update 1 2; crash; read 1 2; final 1 2", "no-resurrection", 3, True),
+        ("create 1 id=5; update 1 2; delete 1; crash; read 1 2; final 1 2", "no-resurrection", 2, False),
+        ("create 1 id=5 slow; create 1 id=5; crash; create 1 id=5; final 1 1; list 1 1", "at-most-once", 3, True),
+        ("create 1 info; crash; create 1 id=5; final 1 1; list 1 1", "at-most-once", 3, False),
+    ],
+)
+def test_a_fault_that_only_came_between_a_race_and_its_evidence_is_not_blamed(
+    history, check, cited_count, is_without_fault
+):
+    finding, onset = onset_in(history, check, options={"update_refuses_deleted": True})
+    assert len(finding.evidence) == cited_count
+    assert onset.is_conflict_without_fault == is_without_fault
+    assert any(piece.faults for piece in finding.evidence) != is_without_fault
+    assert not onset.needs_no_fault  # Only a read before the fault would prove that.
+
+
+@pytest.mark.parametrize(
+    ("lists", "faults", "is_dated"),
+    [
+        ("midlist 1; crash; midlist", ["crash"], True),
+        ("midlist; crash; midlist", [], True),
+        ("midlist; crash; midlist 1", [], False),
+    ],
+)
+def test_a_wrong_list_dates_from_the_first_checkpoint_after_which_it_stayed_wrong(lists, faults, is_dated):
+    history = f"create 1 id=5; {lists}; final 1 1; list"
+    _, onset = onset_in(history, "list-matches-reads", recovery_timeout_ns=1000 * MS)
+    assert (onset.shown_ns is not None) == is_dated
+    assert not is_dated or [fault.row.name for fault in onset.faults] == faults
+    assert not onset.needs_no_fault  # A list may lag.
+
+
+def test_the_story_of_a_race_has_both_requests_and_not_the_fault_before_their_evidence(judged):
+    builder = stepwise("records")
+    for at_ms in (500, 502):
+        builder.call(at_ms, 5, f="create", value=[1, 1, 5])
+    for row in builder.recording.operations:
+        row.value = row.value[:2] if row.type == "invoke" else row.value
+    builder.call(11_000, 5, f="list", value=[1, 1], final=True)
+    run = judged(builder, "at-most-once")
+
+    assert [step.when for step in steps_of(run)] == ["0.500 s", "0.502 s", "11.005 s"]
