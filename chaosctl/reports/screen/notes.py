@@ -66,6 +66,7 @@ def notes_of(run: StoredRun) -> list[NoteLine]:
         *_labelled(LOGGED, [logged_error(run)]),
         *why_notes(run),
         *_notes_on_verdict(run, verdict),
+        *_labelled("Untested", gaps_of_quick_plan(recording) if verdict.verdict is Verdict.PASS else []),
         *_labelled("Trouble", troubles_of(run, verdict)),
         *_labelled("Members", _member_changes(recording)),
         *_labelled("Waited", [_waiting_requests(run)]),
@@ -184,7 +185,7 @@ def _untested_notes(run: StoredRun, verdict: VerdictDocument) -> list[NoteLine]:
         return _labelled(DETAIL, untested_notes(recording))
     names = list(dict.fromkeys([*largest_gaps(recording), *not_tried(recording)]))
     hidden_loss = "lost writes: later writes could hide them" if may_hide_loss(run) else ""
-    limits = [hidden_loss, *gaps_of_quick_plan(recording), *untested(recording), _one_line_of(names)]
+    limits = [hidden_loss, *untested(recording), _one_line_of(names)]
     return _labelled("Untested", limits) + _labelled(DETAIL, circumstances(recording))
 
 

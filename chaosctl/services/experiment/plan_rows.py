@@ -8,7 +8,7 @@ from chaosctl.experiment.fault_table import FAILOVER, POWER_CUT
 from chaosctl.experiment.targets import TargetEntry
 from chaosctl.experiment.validation.scope import FOLLOWER
 from chaosctl.faults.fault import Fault
-from chaosctl.faults.link_faults import Delay, HalfOpen, Reset
+from chaosctl.faults.link_faults import Delay, HalfOpen
 from chaosctl.faults.node_faults import Crash, Pause
 from chaosctl.faults.partition import Partition
 from chaosctl.services.experiment.connections import calls
@@ -72,12 +72,6 @@ def isolate_follower() -> PlannedStep:
 def crash_leader(name: str, *, rank: int) -> PlannedStep:
     """Return the step that keeps the leader down until another node has taken over."""
     return PlannedStep(name, Crash(target="leader", until=FAILOVER), QUICK_RESTART_S, rank)
-
-
-def flaky_responses(callee: str, callers: list[str], length_s: float) -> PlannedStep:
-    """Return the step in which a service may have done what its callers believe to have failed."""
-    reset = Reset(source=callee, dest=[*callers], probability=FLAKY_SHARE)
-    return PlannedStep(f"flaky-from-{callee}", reset, length_s, rank=1)
 
 
 def half_open(callers: list[str], callees: list[str]) -> PlannedStep:

@@ -10,20 +10,20 @@ from typing import NamedTuple
 
 from chaosctl.experiment.fault_table import FAILOVER
 from chaosctl.experiment.guarantees import why_loss_is_allowed
+from chaosctl.faults.link_faults import Reset
 from chaosctl.faults.node_faults import Crash
 from chaosctl.services.experiment.connections import own_clusters
 from chaosctl.services.experiment.default_plan import planned_steps
 from chaosctl.services.experiment.model import NO_WORKLOAD, ServiceExperiment, ServiceSystem
 from chaosctl.services.experiment.plan_rows import (
     FAILOVER_S,
-    OUTAGE_S,
+    FLAKY_SHARE,
     QUICK_RESTART_S,
     ServiceGroups,
     callers_of_services,
     crash_before_replication,
     crash_leader,
     failovers,
-    flaky_responses,
     graceful_shutdown,
     half_open,
     isolate,
@@ -41,6 +41,9 @@ from chaosctl.services.experiment.timetable import PlannedStep, Timetable, fit_s
 
 FLAKY_S = 2.0
 """How long a link stays flaky. Clients make up for the short time with extra writes (`deployment/step_load.py`)."""
+
+SHORT_OUTAGE_S = 8.0
+"""How long the servers stay down. It outlasts clients that retry for 5 or 6 s. The default plan tests those of 10 s."""
 
 MIN_REQUESTS = 100
 """What "availability >= 99% before faults" needs: of fewer requests, a single failure is more than 1 %."""
@@ -159,24 +162,27 @@ def _of_election(promises: Collection[str]) -> Iterator[PlannedStep]:
 def _of_application(
     system: ServiceSystem, promises: Collection[str], clusters: list[str], *, fails_over: bool
 ) -> Iterator[PlannedStep]:
-    """Yield the steps of several services. The `clusters` among them also get faults between their replicas."""
-    servers, programs, spared = ServiceGroups.of(system)
-    callers_by_callee = callers_of_services(system, programs)
+    """Yield the steps of several services. The `clusters` among them also get faults between their replicas.
+
+    Each step costs a recovery and a read-back, so a step hits all servers at once.
+    """
+    servers, programs, _ = ServiceGroups.of(system)
+    callees = list(callers_of_services(system, programs))
 
     if fails_over:
         yield isolate_leader()
         yield isolate_follower()
-    for callee, callers in callers_by_callee.items():
-        yield flaky_responses(callee, callers, FLAKY_S)
-    if callers_by_callee:
-        yield half_open(programs, list(callers_by_callee))
+    if callees:  # A service may have done what its caller believes to have failed.
+        flaky = Reset(source=[*callees], dest=[*programs], probability=FLAKY_SHARE)
+        yield PlannedStep(f"flaky-from-{label_of(callees)}", flaky, FLAKY_S, rank=1)
+        yield half_open(programs, callees)
     for name in clusters:
         if not (fails_over and system.services[name].leader):
             yield from (isolate(group, FAILOVER_S, rank=3) for group in minorities(system.replicas()[name]))
 
     # Programs stop last, because a restart would repair one that an earlier fault has left stuck.
-    if servers:  # An outage is mostly waiting, so the servers share one.
-        yield PlannedStep(f"outage-{label_of(servers)}", Crash(target=[*servers]), OUTAGE_S, rank=4)
+    if servers:
+        yield PlannedStep(f"short-outage-{label_of(servers)}", Crash(target=[*servers]), SHORT_OUTAGE_S, rank=4)
     if fails_over:
         yield crash_leader("crash-leader", rank=1)
     for name in programs:  # One replica shows whether a program drains.
@@ -184,8 +190,8 @@ def _of_application(
         yield graceful_shutdown(f"stop-{node}", node, rank=2)
     if clusters and not why_loss_is_allowed("power cut", promises):
         yield power_cut([*programs], rank=0)
-    else:
-        yield restart(CRASH_ALL_STEP, [*servers, *programs] if spared else "all", rank=0)
+    elif programs:
+        yield restart(f"crash-{label_of(programs)}", [*programs], rank=0)
 
 
 def _hardest_stop(promises: Collection[str]) -> PlannedStep:

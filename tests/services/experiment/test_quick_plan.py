@@ -74,7 +74,7 @@ def test_each_node_is_isolated_if_nobody_knows_the_leader(count):
 
 def test_no_program_restarts_before_it_has_had_to_recover_from_the_outage_of_its_servers():
     crashes = [fault for fault in quick("service with servers", THRESHOLDS).faults if isinstance(fault, Crash)]
-    assert [crash.target for crash in crashes] == [["db", "cache"], "api-1", "all"]
+    assert [crash.target for crash in crashes] == [["db", "cache"], "api-1", ["api"]]
 
 
 @pytest.mark.parametrize("rate", [1, 15, 100])
