@@ -9,7 +9,7 @@ import re
 from collections.abc import Iterable
 from typing import Any
 
-from chaosctl.experiment.placeholders import placeholders
+from chaosctl.experiment.placeholders import lookalikes, placeholders
 from chaosctl.experiment.values import TomlTable
 from chaosctl.support import masking
 
@@ -92,8 +92,9 @@ def _replace_secret(match: re.Match[str], key: str) -> str:
     """
     secret = match["value"]
     is_template = "${" in secret or "{{" in secret or any(placeholders(secret))
+    is_misspelt = any(each[0] == secret for each in lookalikes(secret))  # The validation must see `{cookies:sid}`.
     fits_in_variable = "\0" not in secret
-    if is_template or secret.lower() in masking.SWITCH_WORDS or not fits_in_variable:
+    if is_template or is_misspelt or secret.lower() in masking.SWITCH_WORDS or not fits_in_variable:
         return match[0]
 
     name = match.groupdict().get("name") or key or "password"  # Only a label for the variable.

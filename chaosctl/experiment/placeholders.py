@@ -35,6 +35,9 @@ PROPERTY_WORDS = ("data", "name", "number")
 PID = "pid"
 """The process of a node's program. Only the `run` of an action has it."""
 
+COOKIE = "cookie"
+"""`{cookie:csrftoken}` is the value of a cookie. Only the headers and the body of a request have it."""
+
 BASE64 = "base64"
 """`{value|base64}` is the value in Base64."""
 
@@ -49,18 +52,25 @@ HOST_ONLY = "host"
 
 ADDRESS_PARTS = (HOST_ONLY, PORT_ONLY)
 
+_NAME = r"[A-Za-z_.][\w.-]*"
+_ESCAPABLE = rf"\{{\w+(?:-[0-9]+:|:{_NAME})?[\w:|]*\}}"
+
 _PLACEHOLDER = re.compile(
-    r"\{(?P<escaped>\{\w+(?:-[0-9]+:)?[\w:|]*\})\}"  # {{word}}
+    rf"\{{(?P<escaped>{_ESCAPABLE})\}}"  # {{word}}
     r"|(?<!\$)\{"  # ${NAME} is an environment variable.
-    r"(?P<name>(?P<word>[A-Za-z_]\w*(?:-[0-9]+(?=:))?)(?::(?P<port>[0-9]+))?)"  # A node may be called api-1.
+    r"(?P<name>(?P<word>[A-Za-z_]\w*(?:-[0-9]+(?=:))?)"  # A node may be called api-1.
+    rf"(?::(?P<port>[0-9]+)|(?<=\{{{COOKIE}):(?P<cookie>{_NAME}))?)"
     r"(?:\|(?P<encoding>\w+))?\}"
 )
 
+_LOOKALIKE = re.compile(rf"\{{{_ESCAPABLE}\}}|(?<!\$)\{{(?P<word>[A-Za-z_]\w*):{_NAME}(?:\|\w+)?\}}")
+
 
 def placeholders(template: object) -> Iterator[re.Match[str]]:
-    """Yield the placeholders in a TOML value, as matches with four groups.
+    """Yield the placeholders in a TOML value, as matches with five groups.
 
     In `{db:5432|port}`, `word` is "db", `port` is "5432", `name` is "db:5432", and `encoding` is "port".
+    In `{cookie:sid}`, `cookie` is "sid".
     """
     if isinstance(template, str):
         yield from (match for match in _PLACEHOLDER.finditer(template) if match["name"])
@@ -68,6 +78,16 @@ def placeholders(template: object) -> Iterator[re.Match[str]]:
         items = template.values() if isinstance(template, dict) else template
         for item in items:
             yield from placeholders(item)
+
+
+def lookalikes(text: str) -> Iterator[re.Match[str]]:
+    """Yield what has the form of `{cookie:sid}` with another `word`, such as `{header:Date}`. Nothing fills it in."""
+    return (match for match in _LOOKALIKE.finditer(text) if match["word"] not in (None, COOKIE))
+
+
+def cookie_names(template: object) -> list[str]:
+    """Return the names of the cookies whose values a TOML value uses."""
+    return [match["cookie"] for match in placeholders(template) if match["cookie"]]
 
 
 def node_placeholders(template: object) -> Iterator[re.Match[str]]:
@@ -113,7 +133,7 @@ def fill(template: Any, values: PlaceholderValues) -> Any:
 
 def as_literal(text: str) -> str:
     """Return the template that stands for exactly this text: "{key}" becomes "{{key}}"."""
-    return re.sub(r"\{\w+(?:-[0-9]+:)?[\w:|]*\}", r"{\g<0>}", text)
+    return re.sub(_ESCAPABLE, r"{\g<0>}", text)
 
 
 def stands_alone(template: str, values: PlaceholderValues) -> bool:

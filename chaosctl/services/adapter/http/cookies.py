@@ -6,7 +6,7 @@ and not the addresses of a run's nodes.
 
 import re
 import time
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from email.utils import mktime_tz, parsedate_tz
 from urllib.parse import unquote, urlsplit
@@ -80,6 +80,32 @@ def cookie_header(jar: Jar, url: str) -> dict[str, str]:
     cookies = [cookie for cookie in jar if cookie.is_for(path)]
     cookies.sort(key=lambda cookie: len(cookie.path), reverse=True)
     return {"Cookie": "; ".join(f"{cookie.name}={cookie.value}" for cookie in cookies)} if cookies else {}
+
+
+def with_cookie_header(headers: Mapping[str, str], jar: Jar, url: str) -> dict[str, str]:
+    """Return the file's headers with the cookies of the jar. A cookie that the file sets hides those of its name."""
+    others = {name: value for name, value in headers.items() if name.lower() != "cookie"}
+    written = [value for name, value in headers.items() if name.lower() == "cookie"]
+    if not written:
+        return cookie_header(jar, url) | others
+    names = {_split_pair(pair)[0] for pair in written[-1].split(";")}
+    further = cookie_header(tuple(cookie for cookie in jar if cookie.name not in names), url)
+    return others | {"Cookie": "; ".join([written[-1].rstrip("; "), *further.values()])}
+
+
+def script_value(jar: Jar, name: str, url: str) -> str | None:
+    """Return a cookie as the script of a page would copy it into a request, or None if there is no such cookie.
+
+    Scripts decode the value, and Laravel relies on that. They see the cookies of their own page, which we do not
+    know, so any path will do if no cookie is for this URL.
+    """
+    path = urlsplit(url).path or "/"
+    named = [cookie for cookie in jar if cookie.name == name]
+    if not named:
+        return None
+    cookie = max(named, key=lambda cookie: (cookie.is_for(path), len(cookie.path)))
+    sent, decoded = cookie.spellings
+    return decoded if decoded.isascii() and decoded.isprintable() else sent  # It must fit into a header.
 
 
 def _split_pair(text: str) -> tuple[str, str]:

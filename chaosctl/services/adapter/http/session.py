@@ -15,15 +15,16 @@ from collections.abc import Callable, Container
 from contextlib import closing
 from functools import partial
 from http import HTTPStatus
-from urllib.parse import urlsplit
+from urllib.parse import quote, urlsplit
 from uuid import uuid4
 
 import msgspec
 
-from chaosctl.experiment.placeholders import PlaceholderValues, as_text, fill_text, placeholders
+from chaosctl.experiment.placeholders import COOKIE, PlaceholderValues, as_text, cookie_names, fill_text, placeholders
 from chaosctl.services.adapter.http.client import HttpClient
-from chaosctl.services.adapter.http.cookies import Jar, cookie_header, parse_cookies, with_cookies
+from chaosctl.services.adapter.http.cookies import Jar, parse_cookies, script_value, with_cookie_header, with_cookies
 from chaosctl.services.adapter.http.exchange import Exchange, RequestMismatch
+from chaosctl.services.adapter.http.html_text import visible_text
 from chaosctl.services.adapter.http.json_paths import ABSENT, parse_body, suggest_path
 from chaosctl.services.adapter.http.logins import ClientState, Credentials, IssuedLogin, NodeLogin
 from chaosctl.services.adapter.http.messages import RelayedRequest, Response
@@ -47,6 +48,8 @@ CREDENTIAL_HEADERS = ("authorization", "proxy-authorization", "cookie")
 
 MAX_RECENT_COOKIES = 1000
 """How many values of cookies are masked in errors. A service may change a cookie with each response."""
+
+FORM_TYPE = "application/x-www-form-urlencoded"
 
 Attempt = Callable[[PlaceholderValues, IssuedLogin | None], Response]
 """Sends one request with these values, and with the cookies of this login."""
@@ -83,6 +86,7 @@ class HttpSession:
         self._state = SharedState(options.shared_file, ClientState())
         self._login = NodeLogin(self._node, self._state, self._log_in, timeout_s)
         self._ended_login_id = ""
+        self._cookies_in_headers = cookie_names(options.headers)
         self._tokens = TokenMask()  # Expired tokens must be masked too.
         self._recent_cookies = TokenMask(limit=MAX_RECENT_COOKIES)
 
@@ -120,15 +124,19 @@ class HttpSession:
         return self._relay_client.open_socket(self._origin)
 
     def get_ready_url(self, *, may_log_in: bool) -> Response:
+        request = RequestTemplate("GET", self.ready_url)
+
         def attempt(values: PlaceholderValues, login: IssuedLogin | None) -> Response:
             sent = self._credentials(login)
-            headers = cookie_header(sent.cookies, self.ready_url) | self._headers({}, values)
-            response = self._client.send("GET", self.ready_url, headers)
+            headers = self._headers({}, {**values, **self._cookie_values(request, sent.cookies, self.ready_url)})
+            response = self._client.send(
+                "GET", self.ready_url, with_cookie_header(headers, sent.cookies, self.ready_url)
+            )
             self._share_cookies(sent, parse_cookies(self.ready_url, response.cookies), response.status)
             return response
 
         if may_log_in:
-            return self._with_logins(attempt, RequestTemplate("GET", self.ready_url), self._node_values)
+            return self._with_logins(attempt, request, self._node_values)
         return attempt(self._node_values, self._login.current())
 
     def close(self) -> None:
@@ -194,11 +202,14 @@ class HttpSession:
         assert request is not None, "only a service with that request logs in"
         sent = self._credentials(previous)
         try:
-            response, received = self._send_with(self._client, request, self._node_values, sent.cookies, MAX_REDIRECTS)
+            of_page = self._open_login_page(request, sent.cookies)
+            jar = with_cookies(sent.cookies, of_page)
+            response, of_form = self._send_with(self._client, request, self._node_values, jar, MAX_REDIRECTS)
+            received = of_page + of_form
             self._mask_in_errors(received)
             secrets = tokens_in(response) if response.status < HTTPStatus.BAD_REQUEST else []
             self._keep_secret(secrets)  # Also if nothing is at `extract`, because the error then quotes the log.
-            token = self._token_in(self.secret_exchange("login", request, response))
+            token = self._token_in(self.secret_exchange("login", request, response, of_page))
         except Indeterminate as error:
             raise LoginFailed(error) from error
 
@@ -211,6 +222,18 @@ class HttpSession:
         self._share_cookies(sent, tuple(cookie for cookie in received if cookie.has_expired), response.status)
         cookies = with_cookies(previous.cookies if previous else (), received)
         return IssuedLogin(uuid4().hex, self._node, token, cookies, tuple(secrets))
+
+    def _open_login_page(self, login: RequestTemplate, jar: Jar) -> Jar:
+        """Return the cookies that a GET of the login's path sets, if the login uses a cookie.
+
+        A browser gets its CSRF token with the form, and the token may have ended with the last session. The status
+        does not matter, because the cookie may also come from `setup`.
+        """
+        if login.method == "GET" or not self._cookies_used_by(login):
+            return ()
+        page = RequestTemplate("GET", login.path)
+        _response, received = self._send_with(self._client, page, self._node_values, jar, MAX_REDIRECTS)
+        return received
 
     def _token_in(self, exchange: Exchange) -> str:
         """Return the token of a login. Raises Rejected or Indeterminate if the login has failed."""
@@ -230,6 +253,23 @@ class HttpSession:
         credentials = self._state.read().credentials(login)
         self._mask_in_errors(credentials.cookies)
         return credentials
+
+    def _cookies_used_by(self, request: RequestTemplate) -> list[str]:
+        return [*self._cookies_in_headers, *cookie_names(request.headers), *request.cookies_in_body]
+
+    def _cookie_values(self, request: RequestTemplate, jar: Jar, url: str) -> dict[str, str]:
+        """Return the values of a request's placeholders such as `{cookie:csrftoken}`, as far as the jar has them."""
+        values = {name: script_value(jar, name, url) for name in self._cookies_used_by(request)}
+        return {f"{COOKIE}:{name}": value for name, value in values.items() if value is not None}
+
+    def _lacking_cookies_text(self, request: RequestTemplate, received: Jar) -> str:
+        """Return a remark on the cookies that a request uses and no response has set, as after a misspelling."""
+        used = self._cookies_used_by(request)
+        if not used:
+            return ""
+        known = {cookie.name for cookie in (*self._credentials(self._login.current()).cookies, *received)}
+        lacking = ", ".join(f'"{name}"' for name in dict.fromkeys(used) if name not in known)
+        return lacking and f" (no response has set the cookie {lacking})"
 
     def _share_cookies(self, sent: Credentials, received: Jar, status: int) -> None:
         self._mask_in_errors(received)
@@ -261,23 +301,34 @@ class HttpSession:
         """Return the status and the start of the body, with tokens and cookies masked."""
         if HTTPStatus.MULTIPLE_CHOICES <= response.status < HTTPStatus.BAD_REQUEST and response.location:
             return f"status {response.status} to {self._quote(response.location.encode())}"
-        return f"status {response.status} {self._quote(response.body)}".rstrip()
+        body = response.body
+        is_html = "html" in (response.header("Content-Type") or "").lower()
+        if is_html and body.lstrip().startswith(b"<"):  # Express calls any text HTML.
+            # Markup may hide a secret or be part of one, so we mask both the page and its text.
+            body = visible_text(self._masked_text(body)).encode(errors="replace") or body
+        return f"status {response.status} {self._quote(body)}".rstrip()
 
-    def describe_request(self, request: RequestTemplate, values: PlaceholderValues) -> str:
+    def describe_request(self, request: RequestTemplate, values: PlaceholderValues, received: Jar = ()) -> str:
         """Return the method, the path and the start of the body. Headers are left out, because they hold logins."""
         body = request.render_body({**values, "token": "***"})  # `_quote` would miss a token that is encoded.
-        return f"{request.method} {request.render_path(values)} {self._quote(body or b'')}".rstrip()
+        text = f"{request.method} {request.render_path(values)} {self._quote(body or b'')}".rstrip()
+        return text + self._lacking_cookies_text(request, received)
 
-    def secret_exchange(self, toml_key: str, request: RequestTemplate, response: Response) -> Exchange:
+    def secret_exchange(
+        self, toml_key: str, request: RequestTemplate, response: Response, received: Jar = ()
+    ) -> Exchange:
         """Return an exchange whose errors show only the body of a rejection, because any other may hold a secret."""
         answer = self.describe(response) if response.status >= HTTPStatus.BAD_REQUEST else f"status {response.status}"
-        summary = f"{toml_key}: {self.describe_request(request, self._node_values)}: {answer}"
+        summary = f"{toml_key}: {self.describe_request(request, self._node_values, received)}: {answer}"
         return Exchange(request, self._node_values, response, parse_body(response.body), lambda: summary)
 
     def _quote(self, body: bytes) -> str:
         """Return the start of a body in quotes and without secrets, or "" if it is empty."""
-        text = self._recent_cookies.apply(self._mask(body)).decode(errors="replace")
+        text = self._masked_text(body)
         return text and repr(text[:MAX_SHOWN_CHARACTERS])
+
+    def _masked_text(self, body: bytes) -> str:
+        return self._recent_cookies.apply(self._mask(body)).decode(errors="replace")
 
     # Building requests
 
@@ -299,11 +350,9 @@ class HttpSession:
     ) -> tuple[Response, Jar]:
         """Send a request and follow its redirects. Return the last response, and the cookies that the nodes set."""
         url = self._origin + request.render_path(values)
-        body = request.render_body(values)
-        headers = {} if body is None else {"Content-Type": _content_type(body)}
-        headers |= self._headers(request.headers, values)
+        headers, body = self._headers_and_body(request, values, self._cookie_values(request, jar, url))
 
-        response = client.send(request.method, url, cookie_header(jar, url) | headers, body)
+        response = client.send(request.method, url, with_cookie_header(headers, jar, url), body)
         received = parse_cookies(url, response.cookies)
         node = self._address.node
         visited = [url]
@@ -314,11 +363,13 @@ class HttpSession:
             url, node = target.url, target.node
             visited.append(url)
             if target.node:
-                own_headers = {"Host": target.host} | cookie_header(with_cookies(jar, received), url)
-                response = client.send(request.method, target.route, own_headers | headers, body)
+                new_jar = with_cookies(jar, received)
+                headers, body = self._headers_and_body(request, values, self._cookie_values(request, new_jar, url))
+                headers = {"Host": target.host} | with_cookie_header(headers, new_jar, url)
+                response = client.send(request.method, target.route, headers, body)
                 received += parse_cookies(url, response.cookies)
             else:
-                response = self._send_outside(client.timeout_s, request.method, target.url, headers, body)
+                response = self._send_outside(client.timeout_s, request, values, target.url)
         # Redirects in a circle, as during an election, are an outage for any client. Others only meet our limit.
         if response.status in REDIRECT_STATUSES and response.location and len(set(visited)) > MAX_REDIRECTS:
             raise TooLarge(f"more than {MAX_REDIRECTS} redirects", "Send the request to where they lead.")
@@ -327,20 +378,35 @@ class HttpSession:
         return response, received
 
     def _send_outside(
-        self, timeout_s: float, method: str, url: str, headers: dict[str, str], body: bytes | None
+        self, timeout_s: float, request: RequestTemplate, values: PlaceholderValues, url: str
     ) -> Response:
         """Send a request to a host that `system.allow` permits, without cookies or headers with secrets."""
-        if self._has_secret(url.encode()) or self._has_secret(body or b""):
+        headers, body = self._headers_and_body(request, values, cookie_values={})
+        if request.cookies_in_body or self._has_secret(url.encode()) or self._has_secret(body or b""):
             raise stop_at_secret(url)
         public_headers = {name: value for name, value in headers.items() if self._is_public_header(name, value)}
         with closing(HttpClient(timeout_s, self._options.ca_file)) as client:
-            return client.send(method, url, public_headers, body)
+            return client.send(request.method, url, public_headers, body)
 
     def _is_public_header(self, name: str, value: str) -> bool:
         return name.lower() not in CREDENTIAL_HEADERS and not self._has_secret(value.encode())
 
     def _has_secret(self, data: bytes) -> bool:
         return self._mask(data) != data
+
+    def _headers_and_body(
+        self, request: RequestTemplate, values: PlaceholderValues, cookie_values: dict[str, str]
+    ) -> tuple[dict[str, str], bytes | None]:
+        """Fill in a request. A cookie that does not exist leaves its header out, and is empty in the body."""
+        headers = self._headers(request.headers, {**values, **cookie_values})
+        in_body = {}
+        for name in request.cookies_in_body:
+            value = cookie_values.get(f"{COOKIE}:{name}", "")
+            in_body[f"{COOKIE}:{name}"] = quote(value, safe="") if _is_form(headers) else value
+        body = request.render_body({**values, **in_body})
+        if body is None:
+            return headers, None
+        return {"Content-Type": _content_type(body)} | headers, body
 
     def _headers(self, request_headers: dict[str, str], values: PlaceholderValues) -> dict[str, str]:
         """Return the headers of a request, without those that need a value which this request does not have.
@@ -352,6 +418,10 @@ class HttpSession:
             if all(match["name"] in values for match in placeholders(template)):
                 headers[name] = fill_text(template, values)
         return headers
+
+
+def _is_form(headers: dict[str, str]) -> bool:
+    return any(name.lower() == "content-type" and FORM_TYPE in value.lower() for name, value in headers.items())
 
 
 def _content_type(body: bytes) -> str:

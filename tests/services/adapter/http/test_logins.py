@@ -7,9 +7,11 @@ import string
 from concurrent.futures import ThreadPoolExecutor
 from http.cookies import SimpleCookie
 from itertools import count
+from urllib.parse import quote, unquote
 
 import pytest
 
+from chaosctl.services.adapter.http.messages import Response
 from chaosctl.services.adapter.http.options import HttpOptions, RequestTemplate
 from chaosctl.services.adapter.http.session import HttpSession
 from chaosctl.services.adapter.notices import NOTICES
@@ -27,8 +29,8 @@ class ScriptedHandler(Handler):
 
     def respond(self):
         service = self.server.service
-        self.rfile.read(int(self.headers.get("Content-Length", 0)))
-        service.requests.append(Request(self.command, self.path, b"", self.headers, self.client_address))
+        content = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        service.requests.append(Request(self.command, self.path, content, self.headers, self.client_address))
         cookies = {name: each.value for name, each in SimpleCookie(self.headers["Cookie"]).items()}
         status, body, cookie = service.answer(self.headers["Node"], self.path, cookies)
         self.send_response(status)
@@ -227,3 +229,79 @@ def test_the_ordinary_values_of_a_login_stay(service, start, monkeypatch):
     words = ["Bearer", "read write", "administrator", "ann@example.com", "ROLE_USER", "Login successful", "user1"]
     others = [3600, 1893456000, "2030-01-08T15:57:01.123456Z", "/accounts/profile/settings", "http://127.0.0.1:80/v1"]
     assert masked_after_login(service, start, monkeypatch, [*words, *others]) == [*words, *others]
+
+
+class CsrfSessions:
+    """A write needs the token in a header. As in Django a login rotates it, and as in Laravel it is encoded."""
+
+    def __init__(self, service):
+        self.service = service
+        self.tokens = count()
+        self.token = None
+        self.is_logged_in = False
+
+    def __call__(self, _node, path, cookies):
+        request = self.service.requests[-1]
+        if request.method == "GET":
+            return 200, "", self._new_token()
+        if not (self.token and request.headers["X-CSRF"] == self.token == unquote(cookies["XSRF-TOKEN"])):
+            return 403, "", ""
+        if path == "/login":
+            self.is_logged_in = True
+            return 302, "", self._new_token()
+        return 200 if self.is_logged_in else 403, "", ""
+
+    def _new_token(self):
+        self.token = f"token{next(self.tokens)}=="
+        return f"XSRF-TOKEN={quote(self.token)}; Path=/"
+
+
+def test_a_csrf_token_follows_its_cookie_through_each_login(service, start):
+    service.answer = sessions = CsrfSessions(service)
+    headers = {"X-CSRF": "{cookie:XSRF-TOKEN}"}
+    login = RequestTemplate("POST", "/login", headers=headers)
+    for node in ("n1", "n2", "n1"):
+        assert get(start(node, login), RequestTemplate("PUT", "/notes", headers=headers)).status == 200
+        sessions.is_logged_in, sessions.token = False, None
+
+
+def test_a_failed_login_names_the_cookie_that_was_never_set(service, start):
+    service.answer = CsrfSessions(service)
+    login = RequestTemplate("POST", "/login", headers={"X-CSRF": "{cookie:XSRF}", "Other": "{cookie:XSRF-TOKEN}"})
+    with pytest.raises(Rejected, match=r'cookie "XSRF"\)'):
+        get(start("n1", login))
+
+
+@pytest.mark.parametrize("header", ["Cookie", "cookie"])
+@pytest.mark.parametrize(("written", "sent"), [("theme=dark", "theme=dark; id=7"), ("id=1", "id=1")])
+def test_the_cookies_of_the_file_and_of_the_service_are_merged_by_name(service, start, header, written, sent):
+    service.answer = lambda *_: (200, "", "id=7")
+    session = start("n1")
+    get(session)
+    get(session, RequestTemplate("GET", "/notes", headers={header: written}))
+    assert service.requests[-1].headers.get_all("Cookie") == [sent]
+
+
+@pytest.mark.parametrize(
+    ("body", "headers", "sent"),
+    [
+        ({"t": "{cookie:t}"}, {}, b'{"t": "a+b="}'),
+        ("t={cookie:t}&u={cookie:u}", {"Content-Type": "application/x-www-form-urlencoded"}, b"t=a%2Bb%3D&u="),
+        ("{{cookie:a-b}}", {}, b"{cookie:a-b}"),
+    ],
+)
+def test_a_body_may_use_a_cookie(service, start, body, headers, sent):
+    service.answer = lambda *_: (200, "", "t=a+b%3D")
+    session = start("n1")
+    get(session)
+    get(session, RequestTemplate("POST", "/notes", body, headers))
+    assert service.requests[-1].body == sent
+
+
+def test_an_error_page_is_quoted_by_its_text_without_secrets(service, start):
+    service.answer = lambda *_: (200, "", "id=top&secret-cookie")
+    session = start("n1")
+    get(session)
+    page = b"<!DOCTYPE html><style>" + b"p { margin: 0 }" * 99 + b"</style><h1>No</h1>\n<p>top&amp;secret-cookie<![x]>"
+    quoted = session.describe(Response(403, page, {b"content-type": "text/html"}, []))
+    assert quoted.replace("*", "") == "status 403 'No '"
