@@ -1,4 +1,4 @@
-"""The schedules that docs/ci.md recommends fail the bugs of real services, and no harmless commit."""
+"""The job that docs/ci.md recommends fails the regressions in its table, and no harmless commit."""
 
 import re
 import shutil
@@ -28,21 +28,30 @@ operations.read = {{ get = "/kv/{{key}}", missing = 404, refused = [503] }}
 operations.write = {{ put = "/kv/{{key}}", body = "{{value}}", refused = [503] }}
 """
 
+FAILS_ONE_IN_50 = """await asyncio.sleep(WORK_S)
+            self.request_count = getattr(self, "request_count", 0) + 1
+            if self.request_count % 50 == 0:
+                return 500, ''"""
+
 # Each commit replaces one text of the store with another. The third entry is what the job must say.
 COMMITS = {
     "harmless": ("WORK_S = 0.02", "WORK_S = 0.025", "1 passed"),
-    "slower-failover": ("ELECTION_TIMEOUT_S = 0.7", "ELECTION_TIMEOUT_S = 1.05", "(?i)downtime"),
+    "stale-reads": ('return 503, ""', 'return self.read(path) if method == "GET" else (503, "")', "✗ linearizable"),
+    "early-acknowledgement": (
+        "if await self.commit(changes)",
+        "if await self.commit(changes) or changes",
+        "✗ lineariz",
+    ),
     "no-fsync": ("os.fsync(self.log.fileno())", "", "acknowledged write"),
+    "no-draining": ("while self.in_flight:", "while False:", "✗ dropped"),
+    "errors": ("await asyncio.sleep(WORK_S)", FAILS_ONE_IN_50, "✗ availability"),
+    "slower-failover": ("ELECTION_TIMEOUT_S = 0.7", "ELECTION_TIMEOUT_S = 1.05", "(?i)downtime"),
+    "tripled-latency": ("WORK_S = 0.02", "WORK_S = 0.11", "(?i)latency"),
 }
 
 
-def schedule_that_begins_with(words):
-    [schedule] = re.findall(rf"```text\n({words}.*?)```", PAGE.read_text("utf-8"), re.DOTALL)
-    return schedule
-
-
 def create_project(folder):
-    recommended = schedule_that_begins_with("# For a service with a `leader` request")
+    [recommended] = re.findall(r'```text\n(plan = "quick".*?)```', PAGE.read_text("utf-8"), re.DOTALL)
     (folder / "chaos").mkdir()
     (folder / "chaos/store.toml").write_text(recommended + SERVICE)
     shutil.copy(Path(__file__).with_name("replicated_store.py"), folder / "chaos/store.py")
@@ -53,7 +62,7 @@ def run_job(project, option):
     command = [sys.executable, "-m", "chaosctl", "run", option, "chaos"]
     job = subprocess.run(command, cwd=project, capture_output=True, text=True, check=False)
     output = job.stdout + job.stderr
-    if job.returncode == 4 and "The power cut cannot be injected" in output:
+    if re.search(r"the\s+power\s+cut:(?!\s+no\s+node)", output):
         pytest.skip("this machine cannot cut the power of a disk")
     if job.returncode == 4 and re.search(r"machine\s+was|idle\s+machine", output):
         assert machine.was_busy(), f"chaosctl blames a machine that was idle.\n{output}"
@@ -84,34 +93,32 @@ def test_the_recommended_job_fails_exactly_the_regressions(commit, main_branch, 
     assert re.search(finding, output), output
 
 
-@pytest.mark.parametrize(("file", "expected"), [("kvd.toml", 1), ("majority.toml", 0)])
-def test_the_schedule_without_a_leader_finds_the_bug_of_the_example_and_passes_its_fix(file, expected, tmp_path):
-    assert CliRunner().invoke(app, "new service").exit_code == 0
-    (tmp_path / "chaos").mkdir()
-    shutil.copy("kvd.py", tmp_path / "chaos")
-    schedule = schedule_that_begins_with("wait_for_recovery")
-    (tmp_path / "chaos" / file).write_text(Path(file).read_text().replace("[system]\n", f"{schedule}[system]\n"))
+@pytest.mark.parametrize(
+    ("example", "broken", "fixed"),
+    [
+        ("records", "notes.toml", "log-deletes.toml"),
+        ("service", "kvd.toml", "majority.toml"),
+        ("election", "election.toml", "check-quorum.toml"),
+    ],
+)
+def test_the_quick_plan_finds_the_bug_of_an_example_and_passes_its_fix(example, broken, fixed):
+    assert CliRunner().invoke(app, ["new", example]).exit_code == 0
+    for file, expected in ((broken, 1), (fixed, 0)):
+        job = CliRunner().invoke(app, ["run", file, "--set", "plan=quick"])
+        assert job.exit_code == expected, job.output
 
-    exit_code, output = run_job(tmp_path, "--all")
 
-    assert exit_code == expected, output
-    assert bool(re.search(r"✗ linearizable", output)) == bool(expected), output
-
-
-def test_without_root_and_fuse_the_job_stops_with_what_to_install_or_remove(tmp_path, monkeypatch):
+def test_without_root_and_fuse_the_job_says_that_it_has_not_cut_the_power(tmp_path, monkeypatch):
     create_project(tmp_path)
     monkeypatch.setattr("os.geteuid", lambda: 1000)
     monkeypatch.setattr("chaosctl.services.disk.power_cut.find_program", lambda _name: "")
     job = CliRunner().invoke(app, "run chaos")
-    assert job.exit_code == 4
-    assert "apt-get install fuse3" in job.output
-    assert 'remove disk = "lose-unsynced"' in job.output
+    assert re.search(r"the\s+power\s+cut:.*fuse3", job.output, re.DOTALL), job.output
 
 
-def test_a_power_cut_that_misses_the_data_is_no_pass(tmp_path):
+def test_the_job_says_if_its_power_cut_would_miss_the_data(tmp_path):
     create_project(tmp_path)
     store = tmp_path / "chaos/store.py"
     store.write_text(store.read_text().replace('Path(data, "log")', f"Path({str(tmp_path)!r}, number)"))
-    exit_code, output = run_job(tmp_path, "--all")
-    assert exit_code == 4, output
-    assert "could lose no data" in output
+    _, output = run_job(tmp_path, "--all")
+    assert "no node has stored anything in {data}" in " ".join(output.split())

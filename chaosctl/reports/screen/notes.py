@@ -55,6 +55,9 @@ from chaosctl.support.units import NS_PER_S, to_ns
 LINE_CHARS = 68
 """The room for a note beside the longest label."""
 
+MAX_REASON_CHARS = 100
+"""Keeps a note with a reason within two lines, so that the next note still fits. The whole report cuts no reason."""
+
 
 def notes_of(run: StoredRun) -> list[NoteLine]:
     """Return all notes, the most important first."""
@@ -193,7 +196,7 @@ def gaps_of_quick_plan(recording: Recording) -> Iterator[str]:
     """Yield a power cut that the quick plan could not inject, and the steps that it leaves to the default plan."""
     for plan in events_of(recording, QuickPlan):
         for event in events_of(recording, PowerNotCut):
-            yield f"the power cut: {as_clause(event.why)}"
+            yield f"the power cut: {printable(as_clause(event.why), MAX_REASON_CHARS)}"
         if plan.left_to_default_plan:
             lead = "left to the default plan: "
             yield lead + _one_line_of(list(plan.left_to_default_plan), LINE_CHARS - len(lead))
