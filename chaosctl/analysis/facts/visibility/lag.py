@@ -51,7 +51,7 @@ def are_reads_frozen(recording: Recording, visibility: Visibility) -> bool:
     The run then gives no measure of the lag, which may be longer than the run, as with a cache or the replay of a log.
     """
     since_ns = Phases.of(recording).faults_end_ns or 0
-    reads = [read for read in visibility.reads if read.call.invoked.time >= since_ns]
+    reads = [read for read in visibility.reads if read.call.due_ns >= since_ns]  # The preflight is due before 0.
     if not reads:
         return False
     new_writes = {write for write in visibility.writes if write.invocation_index > reads[0].call.last.index}
