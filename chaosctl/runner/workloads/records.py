@@ -157,6 +157,7 @@ class Records(Workload):
         self._by_name: dict[Key, _Record] = {}
         self._unfinished: Counter[int] = Counter()  # By record: the attempts of writes that may still take effect.
         self._unread: dict[int, None] = {}  # An ordered set: the records written since the last `read_back`.
+        self._raced: int | None = None  # The record that the last race has deleted.
         self._rejected_step: Invocation | None = None
         self._scripted_writes: defaultdict[int | None, list[Invocation]] = defaultdict(list)  # By value.
         self._due_deletes: Counter[str] = Counter()  # By node.
@@ -267,14 +268,18 @@ class Records(Workload):
         """Repeat the indeterminate writes, whose retries may have met the same fault, and then list the records.
 
         A service may answer each attempt of a create with the same ID, so that only the list shows a second record.
+        The lists also tell in which step a list that is wrong at the end became so.
         """
         latest = islice(reversed(self._in_doubt.values()), MAX_REPEATS_AT_CHECKPOINT)
         yield [self._begin(write) for write in latest if not self._is_deleted(write.value[0])]
-        if "create" in self.options.retried and "list" in self.options.sends:
+        if "list" in self.options.sends:
             yield [self.list_all()]
 
     def race(self, count: int, random: Random) -> list[Invocation]:
         """Return two creates, which may get one ID, or else conflicting operations on one record."""
+        if self._raced is not None:  # Read it now. After the next fault, that fault would seem to be the cause.
+            name, self._raced = self._raced, None
+            return [self.read(name)]
         record = self._pick(random, self._may_delete)
         if record is None or random.random() < CREATE_RACE_SHARE:
             first = self.create()
@@ -286,6 +291,7 @@ class Records(Workload):
             return [read]
         updates = [self.update(record.name), self.update(record.name)]
         if self.options.races_deletes and random.random() < DELETE_RACE_SHARE:
+            self._raced = record.name
             return [*updates, self.delete(record.name), read]
         return [*updates, read, read]
 
