@@ -16,6 +16,8 @@ from chaosctl.analysis.findings.result import CheckResult, Rank
 from chaosctl.recording.calls import calls_named
 from chaosctl.recording.event_types.runner import LastRestart, NotRecovered, UnavailableOperation
 from chaosctl.recording.events import events_of, last_event_ns
+from chaosctl.recording.files.stored_run import StoredRun
+from chaosctl.recording.files.verdict_document import ControlRun
 from chaosctl.recording.recording import Recording
 from chaosctl.support.units import END_OF_TIME
 
@@ -52,6 +54,11 @@ def onset_of(finding: CheckResult, recording: Recording) -> Onset:
     else:
         faults = _faults_before(shown_ns, case, recording)
     return Onset(shown_ns, faults, is_conflict_without_fault=is_without_fault)
+
+
+def step_control_of(run: StoredRun) -> ControlRun | None:
+    """Return the control run of a failed plan, if it has one."""
+    return run.controls[0] if run.controls and run.recording.info.has_real_programs else None
 
 
 def _shown_ns(finding: CheckResult, case: Case, recording: Recording) -> int | None:

@@ -20,6 +20,7 @@ from chaosctl.analysis.facts.phases import FaultPeriod
 from chaosctl.analysis.facts.visibility import visibility_of
 from chaosctl.analysis.findings.blame import blame_of
 from chaosctl.analysis.findings.damage import CAME_BACK
+from chaosctl.analysis.findings.onset import step_control_of
 from chaosctl.analysis.metrics import measures_damage
 from chaosctl.analysis.verdict.checking import skipped_checks
 from chaosctl.faults.fault import Fault
@@ -69,10 +70,11 @@ def answer_of(run: StoredRun, *, names_all_damage: bool = False) -> str:
     elif verdict.verdict is Verdict.UNKNOWN:
         clauses = [as_clause(verdict.claim), "" if has_tested_nothing(run) else data_clause(run)]
     elif verdict.verdict is Verdict.FAIL:
-        clauses = _clauses_of_failure(run)
-        if names_all_damage:
-            clauses.insert(1, _further_damage_clause(run))
-        clauses[1:1] = origin_clauses(run)
+        failure, *others = _clauses_of_failure(run)
+        if step_control_of(run):  # Its result takes the room of the other clauses.
+            others = [clause for clause in others if clause == _exit_clause(run)]
+        further_damage = _further_damage_clause(run) if names_all_damage else ""
+        clauses = [failure, *origin_clauses(run), further_damage, *others]
     else:
         clauses = [data_clause(run), clients_clause(run)]
     return printable(" ".join(_sentence(run.recording, clause) for clause in clauses if clause))

@@ -175,6 +175,8 @@ class Screen:
     notes: Sequence[NoteLine] = ()
     """The most important first, because a terminal shows only three lines of them, except below a matrix."""
     commands: Sequence[NextCommand] = ()
+    tells_origin: bool = False
+    """Whether the answer also says where a failure first showed, for which it gets one more line."""
 
     @property
     def main_notes(self) -> list[NoteLine]:

@@ -73,7 +73,8 @@ def screen_lines(screen: Screen, symbols: Symbols, *, is_whole: bool = False) ->
     taken_rows = 1 + ANSWER_LINES + sum(map(len, [*blocks, screen.steps, screen.next_steps]))
     last_lines = list(_last_lines(screen, symbols, _note_lines(screen, ROWS - taken_rows), is_whole=is_whole))
     free_rows = sys.maxsize if is_whole else ROWS - 1 - sum(map(len, [*blocks, screen.steps, last_lines]))
-    answer = _answer_lines(screen.answer, symbols, limit=max(ANSWER_LINES, free_rows))
+    own_rows = ANSWER_LINES + 1 if screen.tells_origin else ANSWER_LINES
+    answer = _answer_lines(screen.answer, symbols, own_rows, limit=max(own_rows, free_rows))
     steps = _step_lines(screen.steps, symbols, free_rows - len(answer))
     lines = [headline_text(screen.headline, symbols), *answer]
     spare_rows = free_rows - len(answer) - (len(steps) - len(screen.steps))
@@ -116,7 +117,7 @@ def _signed(result: Verdict | None, text: str, symbols: Symbols) -> Text:
     return Text(f"{symbols.verdicts[result] if result else '!'} {text}", STYLES[result])
 
 
-def _answer_lines(answer: str, symbols: Symbols, limit: int) -> list[Text]:
+def _answer_lines(answer: str, symbols: Symbols, own_rows: int, limit: int) -> list[Text]:
     """Begin each sentence and each quoted error on a new line, unless all fit on one, or that takes too many lines."""
     width = COLUMNS - len(INDENT)
     answer = re.sub(r"(?<=\d) of (?=\d)", "\N{NO-BREAK SPACE}of\N{NO-BREAK SPACE}", answer)
@@ -124,7 +125,7 @@ def _answer_lines(answer: str, symbols: Symbols, limit: int) -> list[Text]:
     by_sentence = []
     for sentence in re.split(r"(?<=\.) |(?<=:) (?=')", answer):
         by_sentence += _wrap(sentence, width, symbols, limit)
-    if len(lines) > 1 and len(by_sentence) <= ANSWER_LINES:
+    if len(lines) > 1 and len(by_sentence) <= own_rows:
         lines = by_sentence
     return [Text(INDENT + line) for line in lines]
 

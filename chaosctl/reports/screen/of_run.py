@@ -10,6 +10,7 @@ from chaosctl.reports.screen.blocks import Headline, Screen
 from chaosctl.reports.screen.commands import commands_of
 from chaosctl.reports.screen.gate import gate_of
 from chaosctl.reports.screen.notes import notes_of
+from chaosctl.reports.screen.origin import origin_clauses
 from chaosctl.reports.screen.steps import steps_of
 from chaosctl.reports.screen.strip import strip_of
 from chaosctl.reports.screen.table import table_of
@@ -29,6 +30,7 @@ def _build_screen(run: StoredRun) -> Screen:
     return Screen(
         headline=headline_of(run),
         answer=answer_of(run),
+        tells_origin=bool(origin_clauses(run)),
         gate=gate_of(run),
         strip=strip_of(run) if has_numbers(run) else None,
         table=table_of(run) if has_numbers(run) and not failed_checks(run) else None,

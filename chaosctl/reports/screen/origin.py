@@ -13,7 +13,7 @@ from chaosctl.analysis.facts.phases import FaultPeriod
 from chaosctl.analysis.facts.steps import recorded_steps
 from chaosctl.analysis.findings.blame import describe_fault
 from chaosctl.analysis.findings.losses import active_faults
-from chaosctl.analysis.findings.onset import Onset, onset_of
+from chaosctl.analysis.findings.onset import Onset, onset_of, step_control_of
 from chaosctl.node.file_points import describe_point
 from chaosctl.recording.event_types.runner import StepJudged
 from chaosctl.recording.events import events_of
@@ -40,8 +40,8 @@ def origin_clauses(run: StoredRun) -> list[str]:
         return [f"{NO_FAULT}: {'it first showed before any fault' if has_faults else 'none had been injected'}"]
 
     first_showed = f"it first showed {_place(run.recording, onset)}"
-    control = next((each for each in run.controls if name in each.checks), None)
-    if control is None:
+    control = step_control_of(run)
+    if control is None or name not in control.checks:
         return [f"{first_showed}, but its requests met no fault" if onset.is_conflict_without_fault else first_showed]
     if control.checks[name] is Verdict.FAIL:
         return [f"{NO_FAULT}: {first_showed}, and also in a fresh run without any fault"]
