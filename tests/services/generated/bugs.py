@@ -18,6 +18,9 @@ class Bug(Store):
     needs_restart = True
     """Without this, the bug shows in a run that has no faults."""
 
+    needs_step = False
+    """Whether it shows only with the requests that a step sends around its fault, although it needs no fault."""
+
     habits = ""
     """Those that the service must have, as words: without them the bug would be harmless, or another one."""
 
@@ -145,6 +148,74 @@ class CachesPerReplica(Bug):
         self.notes.pop(order.position, None)
 
 
+class StoresKeyLate(Bug):
+    """Two creates with one key both store an order, and both respond with the first. Only the list shows the second."""
+
+    violates = "at-most-once"
+    needs_restart = False
+    habits = "repeats=replayed keyed_updates=no ids=uuid rate_limit=none"
+
+    def remember_key(self, key, method, order):
+        self.let_others_in()
+        return self.order_with_key(key) or super().remember_key(key, method, order)
+
+
+class KeepsFewKeys(Bug):
+    """Clients repeat an old create only after a fault, so this first shows in a step that it does not need."""
+
+    violates = "at-most-once"
+    needs_restart = False
+    needs_step = True
+    habits = "repeats=replayed keyed_updates=no ids=serial"
+
+    kept_count = 6
+
+    def remember_key(self, key, method, order):
+        self.execute("delete from idempotency_keys where position <= ?", order.position - self.kept_count)
+        return super().remember_key(key, method, order)
+
+
+class UpdateRacesDelete(UpdateRevives):
+    """An update looks whether its order is deleted, but a delete fits between that and its write."""
+
+    habits = "ids=serial deletes=204 keyed_updates=no rate_limit=none"
+
+    def find_for_update(self, order_id, owner):
+        order = Store.find_for_update(self, order_id, owner)
+        self.let_others_in()
+        return order
+
+
+class CachesDeletedOrders(Bug):
+    violates = "no-resurrection"
+    needs_restart = False
+    habits = "replicas=1 ids=serial deletes=204"
+
+    def __init__(self, *arguments):
+        super().__init__(*arguments)
+        self.cache = {}
+
+    def read(self, order_id, owner):
+        if order := self.cache.get(order_id) or super().read(order_id, owner):
+            self.cache[order_id] = order
+        return order
+
+    def update(self, order, note):
+        super().update(order, note)
+        self.cache.pop(order.id, None)
+
+
+class ListIgnoresUpdates(Bug):
+    """A list may lag, so no part of a run proves this bug."""
+
+    violates = "list-matches-reads"
+    needs_restart = False
+
+    def listed(self, owner):
+        first_notes = dict(self.execute("select position, first_note from orders"))
+        return [order._replace(note=first_notes[order.position]) for order in super().listed(owner)]
+
+
 class FailsSomeReads(Bug):
     """The other replica would have served the read, but a user gets the error."""
 
@@ -173,4 +244,9 @@ BUGS = {
     "update-revives": UpdateRevives,
     "caches-per-replica": CachesPerReplica,
     "fails-some-reads": FailsSomeReads,
+    "stores-key-late": StoresKeyLate,
+    "keeps-few-keys": KeepsFewKeys,
+    "update-races-delete": UpdateRacesDelete,
+    "caches-deleted-orders": CachesDeletedOrders,
+    "list-ignores-updates": ListIgnoresUpdates,
 }

@@ -31,17 +31,26 @@ LOGIN_HEADERS = {
 
 
 def experiment_file(service: Service, faults: str = PAUSE_CRASH_AND_STOP, duration: str = "5s") -> str:
+    """Return a file with its own faults."""
     bug = BUGS.get(service.bug)
-    if bug and not bug.needs_restart:
+    if bug and not (bug.needs_restart or bug.needs_step):
         faults = "[]"
+    return _file(service, f'duration = "{duration}"\nwait_for_recovery = true\nfaults = {faults}')
+
+
+def plan_file(service: Service) -> str:
+    """Return a file that leaves the faults to the default plan."""
+    return _file(service, "")
+
+
+def _file(service: Service, fault_keys: str) -> str:
+    bug = BUGS.get(service.bug)
     thresholds = [bug.threshold] if bug and bug.threshold else []
     start = [sys.executable, "-m", "tests.services.generated.shop.server", "{port:80}", "{data}", *service.words]
     return f"""
 name = "shop"
-duration = "{duration}"
-wait_for_recovery = true
+{fault_keys}
 recovery_timeout = "10s"
-faults = {faults}
 workload.timeout = "10s"
 expect.thresholds = {json.dumps(thresholds)}
 system.nodes = {service.replicas}
