@@ -204,7 +204,7 @@ def _why_calm_calls_failed(recording: Recording) -> CoverageGap | None:
     # Only a service is ready at time 0. Other nodes may refuse operations because they are still starting.
     if recording.info.subject_kind == "service" and _best_availability(calls) < MIN_AVAILABILITY:
         failure = next((call for call in unserved if call.error != NOT_SENT), unserved[0])
-        advice = rate_advice(recording).after("Remove the cause.")
+        advice = rate_limit_advice(recording, unserved) or rate_advice(recording).after("Remove the cause.")
         return CoverageGap(OVERLOADED, f"{summary}: {error_text(failure)}.", advice)
     return None
 
@@ -265,6 +265,25 @@ def unloaded_latency_s(recording: Recording) -> float | None:
     return max(mean(fastest_ns.values()), 1) / NS_PER_S if fastest_ns else None
 
 
+def rate_limit_advice(recording: Recording, failures: list[Call]) -> Advice | None:
+    """Advise a rate below the service's limit if most of these failures are 429s, and otherwise return None.
+
+    We estimate the limit from what was accepted in the window before the first 429. The window is at least as long as
+    any `Retry-After`. The rest of the limit is for our own requests.
+    """
+    limited = [call for call in failures if call.last.retry_after]
+    if 2 * len(limited) <= len(failures):
+        return None
+    reason = "The load exceeds a rate limit, so raise that limit for the test, or lower the load."
+    load = recording.info.load
+    window_ns = max(call.last.retry_after for call in calls_of(recording))
+    limited_ns = min(call.ended_ns for call in limited)
+    accepted = [call for call in calls_of(recording) if call.has_result and 0 <= limited_ns - call.ended_ns < window_ns]
+    if not accepted or load.is_closed_loop or "stages" in load.load_keys:
+        return Advice(f"Reduce {load_key(recording)}.").after(reason)
+    return _advise_rate(recording, LOAD_SHARE * len(accepted) * NS_PER_S / window_ns).after(reason)
+
+
 def rate_advice(recording: Recording) -> Advice:
     """Advise a rate that the system can serve, and that is at most half of this run's rate.
 
@@ -277,7 +296,11 @@ def rate_advice(recording: Recording) -> Advice:
     if latency_s is None:
         return timeout_advice(recording)
 
-    servable_per_s = LOAD_SHARE / latency_s
+    return _advise_rate(recording, LOAD_SHARE / latency_s)
+
+
+def _advise_rate(recording: Recording, servable_per_s: float) -> Advice:
+    info = recording.info
     sent_per_s = len(workload_calls(recording)) * NS_PER_S / max(info.end_ns, 1)
     requests_per_s = min(servable_per_s, sent_per_s / 2)
 

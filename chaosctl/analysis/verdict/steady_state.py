@@ -27,6 +27,7 @@ from chaosctl.analysis.findings.overload import (
     describe_backlog,
     describe_overloads,
     rate_advice,
+    rate_limit_advice,
     why_fails_without_faults,
 )
 from chaosctl.analysis.findings.result import Advice
@@ -153,6 +154,7 @@ def _problems_in_window(recording: Recording, window: _SteadyWindow) -> Iterator
             advice = remedy.after("Failures and successes alternate.")
         if recording.info.load.default_rate and _was_served_earlier(recording, last_failure):
             advice = rate_advice(recording)  # The start-up was over, and the load is not the user's choice.
+        advice = rate_limit_advice(recording, failures) or advice
         reason = f"Only {success_count} of {len(calls)} operations succeeded {when}: {error_text(last_failure)}."
         yield _unsteady(reason, advice)
 

@@ -18,6 +18,7 @@ from chaosctl.analysis.facts.drains import drains_of
 from chaosctl.analysis.facts.handovers import failed_handovers
 from chaosctl.analysis.facts.phases import Phases
 from chaosctl.analysis.facts.steps import recorded_steps
+from chaosctl.analysis.findings.advice import load_key
 from chaosctl.analysis.findings.overload import OVERLOADED, describe_overloads
 from chaosctl.analysis.metrics.demand import demand_of
 from chaosctl.faults.node_faults import Crash
@@ -109,7 +110,10 @@ def _failed_requests(run: StoredRun) -> str:
     calls = under_load or calls
     [(most_common_label, _count)] = Counter(call.last.error_label for call in calls).most_common(1)
     error = _error_logged_during(run, calls) or most_common_label or "no response"
-    return f"{count_text(len(calls), 'request')} failed {when}: {shorten(error, MAX_QUOTE_CHARS)}"
+    text = f"{count_text(len(calls), 'request')} failed {when}: {shorten(error, MAX_QUOTE_CHARS)}"
+    if under_load and all(call.last.retry_after for call in under_load):
+        return f"{text}. Lower {load_key(run.recording)}."
+    return text
 
 
 def _error_logged_during(run: StoredRun, calls: Sequence[Call]) -> str:

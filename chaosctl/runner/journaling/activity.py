@@ -18,6 +18,8 @@ class Activity:
         self._now_ns = now_ns
         self.on_step: Callable[[str], None] = lambda _phase: None
         """Called when a step of a stepwise run begins."""
+        self.is_rate_limited: Callable[[], bool] = lambda: False
+        """Returns whether our own requests wait after a 429, which prolongs whatever needs them."""
         self._work = ""
         self.begin("start")
 
@@ -34,10 +36,13 @@ class Activity:
         self.begin(f"{step}, {printable(fault)}")
         self.on_step(self._phase)
 
-    def wait_for(self, awaited: str | Callable[[], str], timeout_ns: int = 0) -> None:
-        """Say what the phase now waits for, such as "a leader". Pass a function if the text changes during the wait."""
+    def wait_for(self, awaited: str | Callable[[], str], timeout_ns: int = 0, *, elapsed_ns: int = 0) -> None:
+        """Say what the phase now waits for, such as "a leader". Pass a function if the text changes during the wait.
+
+        `elapsed_ns` is the part of the timeout that earlier rounds of the same wait have used.
+        """
         self._awaited = awaited
-        self._since_ns = self._now_ns()
+        self._since_ns = self._now_ns() - elapsed_ns
         self._limit_ns = timeout_ns
 
     def show_work(self, text: str) -> None:
@@ -56,6 +61,8 @@ class Activity:
     def wait_text(self) -> str:
         """Return what the run waits for, and since when; "" if it waits for nothing."""
         awaited = self._awaited() if callable(self._awaited) else self._awaited
+        if self.is_rate_limited():
+            awaited = f"{awaited} (rate limit, status 429)" if awaited else "a rate limit (status 429)"
         if not awaited:
             return ""
         return f"{printable(awaited)}, {self._time_text('of at most')}"

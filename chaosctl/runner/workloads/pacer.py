@@ -46,9 +46,12 @@ class Pacer:
         self._served_ns: deque[int] = deque()  # When our own requests were served, within the last second.
         self._hopeless_route: Route | None = None  # It has outlasted our patience, and has not been served since.
         self._earlier_waits_ns = 0
+        self._served_count = 0
         self._in_flight: Counter[str] = Counter()  # By node.
         self._blocked: defaultdict[str, deque[Callable[[], None]]] = defaultdict(deque)  # Their node has no place.
 
+        self.limited_load_count = 0
+        """How many requests of the load have got a 429."""
         self.max_in_flight: int | None = None
         """The bound for each node. Only a service has one."""
         self.patience_ns = 0
@@ -72,6 +75,16 @@ class Pacer:
     def is_holding(self) -> bool:
         """Whether a `Retry-After` has yet to pass."""
         return self._runtime.now_ns() < self._hold_end_ns
+
+    @property
+    def is_delaying(self) -> bool:
+        """Whether a request that is added now would queue because of the rate limit."""
+        return self.is_holding or bool(self._waiting)
+
+    @property
+    def is_held_by_load(self) -> bool:
+        """Whether we wait for a limit that the load exceeds by itself: it has had more 429s than we had results."""
+        return self.is_holding and self.limited_load_count > self._served_count
 
     @property
     def has_room(self) -> bool:
@@ -106,6 +119,7 @@ class Pacer:
 
     def saw_served(self, route: Route, *, is_under_load: bool) -> None:
         """Note that one of our own requests got a result."""
+        self._served_count += 1
         self._served_ns.append(self._runtime.now_ns())
         self._forget_old_successes()
         if route == self._hopeless_route:
@@ -115,6 +129,8 @@ class Pacer:
 
     def saw_rate_limit(self, retry_after_ns: int, *, is_own: bool) -> None:
         """Slow down after a 429, to one of our own requests or to the load."""
+        if not is_own:
+            self.limited_load_count += 1
         self._forget_old_successes()
         is_caused_by_load = not is_own and self.is_slowed and (self.is_holding or not self._served_ns)
         if is_caused_by_load or self._hopeless_route:  # To wait for their end would starve our own requests.

@@ -4,6 +4,7 @@ from pathlib import Path
 
 import pytest
 
+from chaosctl.analysis.findings.overload import rate_limit_advice
 from chaosctl.recording.calls import calls_of, workload_calls
 from chaosctl.reports.details.rejections import refused_503_hint, server_error_note
 from chaosctl.support.units import NS_PER_S
@@ -38,6 +39,13 @@ def test_a_load_above_the_limit_loses_what_the_limit_rejects(simulate):
     run = simulate(NOTES, overrides=["system.options.limit=15", REPEATED])
     assert run.metric("availability") <= 0.55  # The limit is half of the load, and repeats use some of it.
     assert len(workload_calls(run.finished.recording)) >= 55
+
+
+def test_the_advised_rate_is_below_the_limit(simulate):
+    recording = simulate(NOTES, overrides=["system.options.limit=10"]).finished.recording
+    failures = [call for call in workload_calls(recording) if not call.has_result]
+    [override] = rate_limit_advice(recording, failures).settings
+    assert simulate(NOTES, overrides=["system.options.limit=10", override]).metric("availability") == 1
 
 
 def test_final_reads_wait_for_the_limit_and_cover_every_record(simulate):
