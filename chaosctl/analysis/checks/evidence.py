@@ -66,6 +66,9 @@ def event_evidence(event: RecordedEvent, text: str, *, comma: bool = False) -> E
 
 def operation_evidence(operation: Operation, text: str, *, comma: bool = False) -> Evidence:
     """Cite a client's request or the answer to it. Its time is appended to the text."""
+    if operation.time == 0 and operation.waited:  # `waited` says how long before the load it was.
+        placed = f"{text}, in the preflight" if comma else f"{text} in the preflight"
+        return Evidence(placed, operations=(operation.index,), time_ns=0, untimed_text=text)
     return timed_evidence(text, operation.time, comma=comma, operations=(operation.index,))
 
 

@@ -94,7 +94,7 @@ def requests_clause(run: StoredRun) -> str:
         return "the only request was rejected" if rejected_count else f"the only request {outcome}"
     if failures := _failures_clause(run):
         return failures
-    exception = _exception_for(run.recording)
+    exception = _waited_remark(run.recording) + _exception_for(run.recording)
     if rejected_count:
         rejections = f"{rejected_count} {plural(rejected_count, 'rejection')}"
         return f"every request got a response in time{exception}, including {rejections}"
@@ -108,6 +108,13 @@ def _failures_clause(run: StoredRun) -> str:
     if clause and len(calls) > len(demand_of(run.recording).calls_of(Slice())):
         return f"{clause}, counting the grace period"
     return clause
+
+
+def _waited_remark(recording: Recording) -> str:
+    """Return the words that reconcile "every request" with an availability below 100 % during faults, or ""."""
+    demand = demand_of(recording)
+    count = sum(demand.result_of(call) == "after-fault" for call in demand.calls)
+    return f" ({count} only after a fault had ended)" if count else ""
 
 
 def _exception_for(recording: Recording) -> str:

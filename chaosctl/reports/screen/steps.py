@@ -57,6 +57,9 @@ MAX_WIDTH = 67
 AT_THE_END = "end"
 """Stands in place of a time if a step tells what the check found after the run."""
 
+IN_PREFLIGHT = "preflight"
+"""Stands in place of the time 0, at which all operations of the preflight are recorded."""
+
 UNUSUAL_ARRIVALS = {"arrives late": "late", "duplicate": "a second time"}
 """The words for the remarks of the diagram."""
 
@@ -111,6 +114,8 @@ def steps_of(run: StoredRun) -> list[StepLine]:
 def _when(run: StoredRun, time_ns: int) -> str:
     """Return a time, or the number of an input if the run is a counterexample, whose times are synthetic."""
     info = run.recording.info
+    if time_ns == 0 and info.subject_kind == "service":  # Its load and its faults begin later, on a real clock.
+        return IN_PREFLIGHT
     if not info.setup.is_counterexample:
         return AT_THE_END if time_ns == END_OF_TIME else time_text(time_ns)
     try:
