@@ -1,4 +1,4 @@
-"""Recount the upper bound of downtime, and the availability of a whole run, from its history alone.
+"""Recount the upper bound of downtime, and the availability of a whole run, from its recorded rows alone.
 
     python recount.py results/raft-crash/latest 3 0.5
 
@@ -14,17 +14,21 @@ from types import SimpleNamespace
 
 folder, duration, timeout = sys.argv[1], float(sys.argv[2]) * 1e9, float(sys.argv[3]) * 1e9
 
-requests, invoked = [], {}
+requests, own_results, invoked = [], [], {}
 for row in map(json.loads, open(f"{folder}/history.jsonl")):
     if row["type"] == "invoke":
         invoked[row["process"]] = row
         continue
     call = invoked[row["process"]]
-    if call["time"] < 0 or call.get("probe") or call.get("final"):
-        continue
-    ok = row["type"] == "ok" or "refused" in row  # A valid rejection is a success.
-    only_reads = call["f"] == "txn" and all(part[0] == "r" for part in call["value"])
     due = call["time"] - call.get("waited", 0)
+    ok = row["type"] == "ok" or "refused" in row  # A valid rejection is a success.
+    if due < 0 or call.get("probe") or call.get("final"):  # The preflight, and chaosctl's other own requests.
+        if ok:
+            own_results.append((row["time"] - row.get("waited", 0), row.get("node")))
+        continue
+    if row.get("error", [""])[0] == "unclear":  # An empty read with a new field is neither a success nor a failure.
+        continue
+    only_reads = call["f"] == "txn" and all(part[0] == "r" for part in call["value"])
     requests.append(
         SimpleNamespace(
             f="read-only txn" if only_reads else call["f"],
@@ -35,8 +39,27 @@ for row in map(json.loads, open(f"{folder}/history.jsonl")):
             in_time=ok and row["time"] <= due + timeout,
             node=row.get("node"),
             tried=row.get("refused_by", {}),
+            retry_after=row.get("retry_after", 0),
         )
     )
+
+# Leave out each burst of 429s for which the same nodes have accepted as many of chaosctl's own requests.
+limited = [r for r in requests if r.retry_after]
+window = max((r.retry_after for r in limited), default=0)
+faults = [row["time"] for row in map(json.loads, open(f"{folder}/faults.jsonl")) if row["phase"] == "applied"]
+own_results.sort()
+while limited:
+    began = limited[0].end
+    burst = [r for r in limited if r.end < began + window]
+    limited = limited[len(burst) :]
+    since = max([began - window, *(time for time in faults if time <= began)])
+    nodes = {r.node for r in burst}
+    rivals = [(time, node) for time, node in own_results if since <= time <= began + window and node in nodes]
+    if len(rivals) >= len(burst):
+        faults = []  # There is a rate limit, so a fault no longer explains a 429.
+        for request, rival in zip(burst, rivals):
+            requests.remove(request)
+            own_results.remove(rival)
 
 # Leave out the start of the cluster.
 first = min((r for r in requests if r.in_time), key=lambda r: r.end)
