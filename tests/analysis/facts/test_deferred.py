@@ -138,3 +138,11 @@ def test_a_service_that_never_comes_back_has_lost_no_deferred_write():
     run.call("read", 300, 301, value=[1, None], result=[1, None])
     read_finally(run, 13_000, None, outcome="fail:connection-refused")
     assert (run.check("durability").result, lost_writes(run.recording()).lost_count) == ("unknown", 0)
+
+
+def test_a_delete_that_was_never_carried_out_is_called_lost():
+    run = store().then("write", value=[1, 5], result=[1, 5])
+    run.then("delete", value=[1, None], result=[1, None], deferred=True)
+    for at_ms in (11_000, 13_000):
+        read_finally(run, at_ms, 5)
+    assert [damage.effect for damage in run.check("no-resurrection").damage] == ["lost"]

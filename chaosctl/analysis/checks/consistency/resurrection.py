@@ -75,7 +75,10 @@ def _report(recording: Recording, cases: Sequence[Resurrection]) -> CheckResult:
     """Report the case that a read has shown first."""
     info = recording.info
     lost = [case for case in cases if case.proof]
-    if _have_stayed(info, cases):
+    unit = _unit(info)
+    if lost and all(case.has_stayed and case.delete.call.is_deferred for case in cases):
+        unit, effect, cases = "acknowledged delete", "lost", lost  # They got status 202, and were never carried out.
+    elif _have_stayed(info, cases):
         effect = STILL_RETURNED
     elif lost:
         effect, cases = CAME_BACK, lost
@@ -83,7 +86,7 @@ def _report(recording: Recording, cases: Sequence[Resurrection]) -> CheckResult:
         effect = "returned by a stale read"
     damage = Damage.of_cases(
         (case.first.call.ended_ns for case in cases),
-        _unit(info),
+        unit,
         effect,
         out_of=resurrections_of(recording).compared_count,
         counted_as=MISSING_WRITES if lost else MISSED_WRITES,
