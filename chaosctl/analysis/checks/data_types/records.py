@@ -287,6 +287,30 @@ def may_list_be_late(recording: Recording) -> bool:
     return bool(wrong) and all(map(_may_be_late, wrong))
 
 
+def is_list_stuck_at_first_page(recording: Recording, timeout_ns: int) -> bool:
+    """Return whether each wrong list may be a first page, has stayed the same, and shows no sign of a lag.
+
+    A longer wait could then not make the result more than unknown.
+    """
+    comparisons = _final_comparisons(recording)
+    if _unexplained_by_pages(recording, comparisons):
+        return False
+    return all(_is_stuck(recording, each, timeout_ns) for each in comparisons if each.mismatches)
+
+
+def _is_stuck(recording: Recording, comparison: "_Comparison", timeout_ns: int) -> bool:
+    """An index that lags lacks the newest records, and none that is older than the timeout."""
+    call = comparison.call
+    earlier = [each for each in successful_calls(recording, "list", final=True) if each.node == call.node][:-1]
+    if not earlier or earlier[-1].result != call.result:
+        return False
+    lacking = [each.record.calls[0] for each in comparison.mismatches]
+    shown = [record.calls[0] for record in map(records_of(recording).owner_of, call.result) if record]
+    lacking_ns = [create.ended_ns for create in lacking]
+    shows_newer = any(create.sent_ns > max(lacking_ns) for create in shown)
+    return shows_newer or call.sent_ns - min(lacking_ns) > timeout_ns
+
+
 class _Kind(Enum):
     """How a list differs from the reads, in the words of its damage."""
 

@@ -6,6 +6,7 @@ from random import Random
 
 import pytest
 
+from chaosctl.analysis.checks.data_types.records import is_list_stuck_at_first_page
 from chaosctl.analysis.metrics.consistency import lost_writes
 from chaosctl.analysis.verdict.accepted_losses import apply_accepted_losses
 from chaosctl.analysis.verdict.checking import skipped_checks
@@ -253,3 +254,19 @@ def test_a_removal_may_move_an_element_onto_the_page(paging, verdict):
     run.then("read", result=[1, 2]).then("remove", value=1, result=1)
     run.call("read", FINAL_READS_MS, FINAL_READS_MS + 1, result=[2, 3], final=True)
     assert [run.check(check).result for check in SET_CHECKS] == ["pass", verdict, "pass"]
+
+
+@pytest.mark.parametrize(
+    ("lists", "paging", "timeout_s", "is_stuck"),
+    [
+        ("list 3 2; list 3 2", "undeclared", 60, True),
+        ("list 3 2", "undeclared", 60, False),
+        ("list 3; list 3 2", "undeclared", 60, False),
+        ("list 3 2; list 3 2", "none", 60, False),
+        ("list 1 2; list 1 2", "undeclared", 60, False),  # An index that lags looks the same.
+        ("list 1 2; list 1 2", "undeclared", 1, True),
+    ],
+)
+def test_no_run_waits_for_a_list_that_can_only_stay_undecided(lists, paging, timeout_s, is_stuck):
+    run = records_run(";".join([*created(3), lists]), paging=paging)
+    assert is_list_stuck_at_first_page(run.recording(), timeout_s * 10**9) == is_stuck
