@@ -42,6 +42,7 @@ from chaosctl.reports.details.limits import (
 from chaosctl.reports.details.rejections import rejections_note, undeclared_status_hints
 from chaosctl.reports.screen.blocks import DETAIL, LOGGED, NoteLine
 from chaosctl.reports.screen.commands import commands_of
+from chaosctl.reports.screen.fields import advice_on_fields, compared_fields
 from chaosctl.reports.screen.trouble import logged_error, node_problems, troubles_of
 from chaosctl.reports.screen.why import why_notes
 from chaosctl.reports.timeline.outage_words import outage_text
@@ -67,9 +68,11 @@ def notes_of(run: StoredRun) -> list[NoteLine]:
     adapted = _labelled("Adapted", _adaptations(recording))
     notes = [
         *_labelled(LOGGED, [logged_error(run)]),
+        *_labelled("Advice", [advice_on_fields(verdict)]),
         *why_notes(run),
         *_notes_on_verdict(run, verdict),
         *_labelled("Untested", gaps_of_quick_plan(recording) if verdict.verdict is Verdict.PASS else []),
+        *_labelled("Compared", [compared_fields(recording, verdict)]),
         *_labelled("Trouble", troubles_of(run, verdict)),
         *_labelled("Members", _member_changes(recording)),
         *_labelled("Waited", [_waiting_requests(run)]),

@@ -33,7 +33,9 @@ from typing import Annotated, Any, ClassVar
 import msgspec
 from msgspec.structs import replace
 
+from chaosctl.recording.record_fields import FieldReport
 from chaosctl.recording.semantics import Semantics
+from chaosctl.runner.workloads.record_fields import ComparedFields
 from chaosctl.runner.workloads.workload import (
     CONDITION_FAILED,
     Body,
@@ -165,6 +167,7 @@ class Records(Workload):
         self._to_delete: set[int] = set()  # The old records whose delete waits for a read.
         self._asked: set[Key] = set()  # The records with a create or a read that began after the last change of faults.
         self._confirmed: list[_Record] = []
+        self._fields = ComparedFields()
 
         self._in_doubt: dict[int, Invocation] = {}  # By value: writes with `retries` whose last news is indeterminate.
         self._live_attempts: Counter[int] = Counter()  # By value: the attempts that are not known to have failed.
@@ -499,6 +502,8 @@ class Records(Workload):
             return {"type": "list"}
         name, value = invocation.value
         body = {"type": invocation.f, "key": name if invocation.f == "create" else self._by_name[name].id}
+        if invocation.f == "read" and self.is_over_http:
+            return body | self._fields.query(name, self._by_name[name].sent_updates)
         return body if value is None else body | {"value": value}
 
     def outcome(self, invocation: Invocation, reply: Body) -> Outcome:
@@ -512,8 +517,18 @@ class Records(Workload):
             case "create":
                 return Outcome("ok", [*invocation.value, reply["id"]])
             case "read":
-                return Outcome("ok", [invocation.value[0], reply["value"]])
+                name = invocation.value[0]
+                return Outcome("ok", [name, reply["value"]], fields=self._fields_in(reply, name))
         return Outcome("ok", invocation.value)
+
+    def _fields_in(self, reply: Body, name: int) -> FieldReport | None:
+        """Return what a read says about the other fields, unless it may have found the next holder of the ID."""
+        if not self.is_over_http:
+            return None
+        shows_update = reply["value"] in self._by_name[name].sent_updates
+        if not shows_update and reply["value"] != name:
+            return None
+        return self._fields.learn_from(reply, shows_update=shows_update)
 
     def outcome_of_missing_key(self, invocation: Invocation) -> Outcome:
         return Outcome("ok", invocation.value)

@@ -148,3 +148,24 @@ def test_a_script_may_write_only_what_a_read_can_return(operations, f, unreadabl
     assert loaded(operations, script((f, readable))).workload.script
     with pytest.raises(BadInput, match=r"script\[0\].value: "):
         loaded(operations, script((f, unreadable)))
+
+
+ORDER = 'create = { post = "/", body = { note = "{value}", status = "new", box = { size = 1 } }, extract = "id" }'
+
+
+def test_a_read_may_ignore_a_field_or_a_table():
+    operations = (ORDER, 'read = { get = "/{key}", ignore = ["status", "box", "box.size"] }')
+    assert loaded(operations).system.operations()["read"].ignore == ["status", "box", "box.size"]
+
+
+@pytest.mark.parametrize(
+    ("operations", "error"),
+    [
+        ((ORDER, 'read = { get = "/{key}", ignore = ["staus"] }'), r'read.ignore\[0\]: .*"status"'),
+        ((ORDER, READ, 'delete = { delete = "/{key}", ignore = ["status"] }'), "delete.ignore: "),
+        (('read = { get = "/{key}", ignore = ["status"] }', *STORE[1:]), "read.ignore: "),
+    ],
+)
+def test_only_the_read_of_records_ignores_fields_and_only_those_of_the_create(operations, error):
+    with pytest.raises(BadInput, match=error):
+        loaded(operations)

@@ -10,6 +10,7 @@ from uuid import UUID
 import msgspec
 
 from chaosctl.experiment.placeholders import PlaceholderValues
+from chaosctl.recording.record_fields import FIELDS, FieldQuery
 from chaosctl.services.adapter.http import doubts
 from chaosctl.services.adapter.http.exchange import Exchange, RequestMismatch
 from chaosctl.services.adapter.http.json_paths import WHOLE_BODY, header_named_by, is_id, suggest_path, verbatim_at
@@ -21,6 +22,7 @@ from chaosctl.services.adapter.http.operations import (
 )
 from chaosctl.services.adapter.http.options import HttpOptions
 from chaosctl.services.adapter.http.preflight import Expectation, is_preflight
+from chaosctl.services.adapter.http.record_fields import FIELD_REPORT, RecordFields
 from chaosctl.services.adapter.http.session import HttpSession
 from chaosctl.services.adapter.http.statuses import NO_SUCH_RESOURCE_STATUSES
 from chaosctl.services.servers.system import Indeterminate
@@ -42,17 +44,22 @@ class RecordOperations(StandardOperations):
             read = msgspec.structs.replace(read, missing=list(map(int, NO_SUCH_RESOURCE_STATUSES)))
         super().__init__(msgspec.structs.replace(options, operations=options.operations | {"read": read}))
         self._offset = options.key_prefix * KEYS_PER_PREFIX
+        self._fields = RecordFields(options.operations["create"], read, options.operations.get("update"))
 
     def _placeholder_values(self, session: HttpSession, operation: OperationBody) -> PlaceholderValues:
         values = dict(super()._placeholder_values(session, operation))
-        if "key" in operation and operation["type"] != "create":
-            values["key"] = operation["key"]
         if "value" in operation:
-            value = operation["value"] + self._offset
-            # Every node's adapter derives the same `{id}`, so all attempts of a write share it.
-            digest = blake2b(f"{self.options.run_id} {value}".encode(), digest_size=16).digest()
-            values |= {"value": value, "id": str(UUID(bytes=digest, version=4))}
-        return values
+            return values | self._values_of_write(operation["type"], operation["key"], operation["value"])
+        return values | {"key": operation["key"]} if "key" in operation else values
+
+    def _values_of_write(self, name: str, key: int | str, value: int) -> dict[str, object]:
+        """Return the placeholders of a write. Of all keys, only the one that we choose for a create gets the offset."""
+        if name == "create":
+            key = int(key) + self._offset
+        value += self._offset
+        # Every node's adapter derives the same `{id}`, so all attempts of a write share it.
+        digest = blake2b(f"{self.options.run_id} {value}".encode(), digest_size=16).digest()
+        return {"key": key, "value": value, "id": str(UUID(bytes=digest, version=4))}
 
     def _result_of(self, session: HttpSession, operation: OperationBody, expected: Expectation | None) -> object:
         if operation["type"] == "create":
@@ -71,6 +78,30 @@ class RecordOperations(StandardOperations):
             return result - self._offset
         # We never sent a number without the offset, but the checks would take it for a value of a client.
         return str(result) if 0 <= result < VALUES_PER_RUN else result
+
+    def _value_of_one_response(
+        self, session: HttpSession, operation: OperationBody, expected: Expectation | None
+    ) -> object:
+        if FIELDS not in operation:
+            return super()._value_of_one_response(session, operation, expected)
+        exchange = self.send(session, operation)
+        value = self._value_of(operation, exchange, expected)
+        if type(value) is int:
+            self._compare_fields(session, operation, exchange, value - self._offset)
+        return value
+
+    def _compare_fields(self, session: HttpSession, read: OperationBody, exchange: Exchange, value: int) -> None:
+        query = msgspec.convert(read[FIELDS], FieldQuery)
+
+        def values_of(write: int) -> PlaceholderValues:
+            if write == query.created:
+                return self._values_of_write("create", query.created, write)
+            return self._values_of_write("update", read["key"], write)
+
+        def mask(text: str) -> str:
+            return session.masked_text(text.encode(errors="replace"))
+
+        FIELD_REPORT.note(self._fields.compare(query, exchange.document, value, values_of, mask))
 
     def _is_of_this_run(self, value: object) -> bool:
         return type(value) is int and 0 <= value - self._offset < VALUES_PER_RUN

@@ -305,7 +305,7 @@ class HttpSession:
         is_html = "html" in (response.header("Content-Type") or "").lower()
         if is_html and body.lstrip().startswith(b"<"):  # Express calls any text HTML.
             # Markup may hide a secret or be part of one, so we mask both the page and its text.
-            body = visible_text(self._masked_text(body)).encode(errors="replace") or body
+            body = visible_text(self.masked_text(body)).encode(errors="replace") or body
         return f"status {response.status} {self._quote(body)}".rstrip()
 
     def describe_request(self, request: RequestTemplate, values: PlaceholderValues, received: Jar = ()) -> str:
@@ -324,10 +324,11 @@ class HttpSession:
 
     def _quote(self, body: bytes) -> str:
         """Return the start of a body in quotes and without secrets, or "" if it is empty."""
-        text = self._masked_text(body)
+        text = self.masked_text(body)
         return text and repr(text[:MAX_SHOWN_CHARACTERS])
 
-    def _masked_text(self, body: bytes) -> str:
+    def masked_text(self, body: bytes) -> str:
+        """Return a body as text, with secrets, tokens and cookies masked."""
         return self._recent_cookies.apply(self._mask(body)).decode(errors="replace")
 
     # Building requests

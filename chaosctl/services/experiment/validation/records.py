@@ -6,8 +6,11 @@ A request that lacks its `{key}` or `{value}` may well succeed, and the checks w
 from collections import Counter
 
 from chaosctl.experiment.placeholders import placeholders
+from chaosctl.experiment.suggestions import suggestion
 from chaosctl.experiment.toml.positions import KeyPath
 from chaosctl.experiment.validation.scope import Scope
+from chaosctl.services.adapter.http.options import RequestTemplate
+from chaosctl.services.adapter.http.sent_fields import SentFields, is_within, name_of
 from chaosctl.services.experiment.model import OperationTable, ServiceExperiment, ServiceTable
 from chaosctl.services.experiment.records import REPEATABLE, derived_options
 
@@ -19,6 +22,7 @@ def check_records(scope: Scope[ServiceExperiment], service: ServiceTable, path: 
     for option in derived_options({}, ()).keys() & scope.experiment.workload.options.keys():
         problem = "follows from the operations of the service. Remove it."
         scope.diagnostics.add(("workload", "options", option), problem, at_key=True)
+    _check_ignored_fields(scope, service, path)
     _check_script(scope, service)
 
 
@@ -47,6 +51,17 @@ def _check_placeholders(
             'Send it, as in headers = { Idempotency-Key = "{id}" }.'
         )
         scope.diagnostics.add((*path, "retries"), problem, at_key=True)
+
+
+def _check_ignored_fields(scope: Scope[ServiceExperiment], service: ServiceTable, path: KeyPath) -> None:
+    create, read = service.operations.get("create"), service.operations.get("read")
+    if not (create and read and read.ignore):
+        return
+    names = [name_of(field) for field in SentFields(RequestTemplate("POST", "", create.body)).paths]
+    for number, ignored in enumerate(read.ignore):
+        if not any(is_within(name, ignored) for name in names):
+            problem = f'the body of `create` has no field "{ignored}".{suggestion(ignored, names)}'
+            scope.diagnostics.add((*path, "read", "ignore", number), problem)
 
 
 def _check_script(scope: Scope[ServiceExperiment], service: ServiceTable) -> None:
