@@ -1,5 +1,7 @@
 """The preflight of the workload `records`. `preflight.py` says what a preflight is for."""
 
+from collections.abc import Iterator
+from contextlib import suppress
 from itertools import repeat
 from typing import cast
 
@@ -8,9 +10,13 @@ from msgspec.structs import replace
 from chaosctl.recording.records import Operation
 from chaosctl.runner.workloads.records import Records
 from chaosctl.runner.workloads.workload import Invocation
-from chaosctl.services.deployment.preflight import WorkloadPreflight, error_text
+from chaosctl.services.deployment.preflight import Misfit, WorkloadPreflight, error_text
+from chaosctl.services.experiment.records import retried_puts
 from chaosctl.support.errors import RunError
 from chaosctl.support.text import as_sentence
+
+MAX_REJECTED_PUTS = 3
+"""After so many rejections in a row, we blame the request, and not a proxy that has repeated it."""
 
 
 class RecordsPreflight(WorkloadPreflight):
@@ -48,8 +54,7 @@ class RecordsPreflight(WorkloadPreflight):
 
     async def _create_and_read(self) -> int:
         """Return the name of a new record, which the node that answered last has shown."""
-        row = await self._send_until_served(iter(self._records.create, None))
-        assert row is not None, "the creates never run out"
+        row = await self._send_write("create", iter(self._records.create, None))
         if row.type != "ok":
             advice = f"Correct the request, unless an earlier run has left this record. {self._old_data_advice}"
             raise self._rejected(row, advice)
@@ -63,8 +68,7 @@ class RecordsPreflight(WorkloadPreflight):
 
     async def _try_update(self, name: int) -> None:
         updates = iter(lambda: self._at_last_node(self._records.update(name)), None)
-        row = await self._send_until_served(updates)
-        assert row is not None, "the updates never run out"
+        row = await self._send_write("update", updates)
         if row.type != "ok":
             raise self._rejected(row, "The record exists, so correct the request.")
         # With the body of the create, which has worked, an update without an effect is a finding.
@@ -82,6 +86,18 @@ class RecordsPreflight(WorkloadPreflight):
                 f"{self._table_path}.operations.update: it succeeded with the value {value}, but no read found that "
                 f"value: {await self._quote(read, 'update')}. Correct its path or `body`."
             )
+
+    async def _send_write(self, operation: str, writes: Iterator[Invocation]) -> Operation:
+        """Return the outcome of a write. A rejection may be that of a proxy's repeat, so a PUT gets further tries."""
+        if operation in retried_puts(self._http_requests):
+            for _ in range(MAX_REJECTED_PUTS - 1):
+                with suppress(Misfit):  # As for status 400.
+                    row = await self._send_until_served(writes)
+                    if row and row.type == "ok":
+                        return row
+        row = await self._send_until_served(writes)
+        assert row is not None, "the writes never run out"
+        return row
 
     async def _try_delete(self) -> None:
         has_list = "list" in self._http_requests

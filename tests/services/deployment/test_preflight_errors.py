@@ -151,3 +151,25 @@ def test_a_list_that_keeps_a_deleted_record_unmarked_is_left_to_the_checks(servi
     _workload, history = run_preflight(service, StaleIndex(deletes_softly=True), file_of("records"))
     [deleted] = [row.value[0] for row in history if row.f == "delete"]
     assert deleted in history[-1].value
+
+
+class RepeatingProxy(Rows):
+    """Carries out the first PUT of each path, but responds with the rejection of its repeat."""
+
+    def __init__(self):
+        super().__init__()
+        self.repeated = set()
+
+    def handle(self, method, path, body):
+        document = super().handle(method, path, body)
+        if method == "PUT" and path not in self.repeated:
+            self.repeated.add(path)
+            return None
+        return document
+
+
+def test_a_put_with_retries_gets_another_try_after_a_rejection(service):
+    update = f'{PUT}, headers = {{ Idempotency-Key = "{{id}}" }}, retries = 1'
+    _workload, history = run_preflight(service, RepeatingProxy(), file_of("records", update=update))
+    assert [row.type for row in history if row.f == "update"] == ["fail", "ok"]
+    error_of(service, RepeatingProxy(), file_of("records"), "update")
