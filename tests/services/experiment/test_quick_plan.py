@@ -9,11 +9,13 @@ from chaosctl.cli.app import app
 from chaosctl.experiment.load import load, load_file
 from chaosctl.faults.node_faults import Crash
 from chaosctl.faults.partition import Partition
+from chaosctl.reports.screen.notes import gaps_of_quick_plan
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.search.baselines.experiment_edits import conditions_of, edited_conditions
 from chaosctl.services.experiment.quick_plan import first_step_goals
 from chaosctl.services.experiment.step import steps_of
 from chaosctl.support.errors import BadInput
+from tests.analysis.checks.recording_builder import RecordingBuilder
 from tests.services.experiment.service_files import assert_survives_a_dump, service_file
 
 QUICK = 'plan = "quick"\n'
@@ -89,6 +91,16 @@ def test_at_the_recommended_rate_the_first_step_shows_2_percent_of_errors_in_19_
     assert count / 100 <= deadline_s
     passing_counts = range(count // 100 + 1)
     assert sum(comb(count, errors) * 0.02**errors * 0.98 ** (count - errors) for errors in passing_counts) <= 0.05
+
+
+def test_the_notes_name_a_power_cut_that_was_replaced_and_the_steps_that_were_left_out():
+    run = RecordingBuilder().events("!runner power_not_cut fault=power-cut why=no-FUSE")
+    assert list(gaps_of_quick_plan(run.recording())) == []
+
+    run.events('!runner quick_plan left_to_default_plan=["pause-n1"]')
+    power_cut, steps = gaps_of_quick_plan(run.recording())
+    assert "no-FUSE" in power_cut
+    assert "pause-n1" in steps
 
 
 def test_an_election_waits_for_no_load():
