@@ -241,14 +241,14 @@ class Records(Workload):
         picks = (self._pick_any(random) for _ in range(MAX_PICKS))
         return next(filter(fits, picks), None)
 
-    def opening_groups(self, count: int, random: Random) -> Iterator[list[Invocation]]:
+    def opening(self, count: int, random: Random) -> Iterator[list[Invocation]]:
         """Yield twin creates, the whole life of some records, and races. The twins stay, so that a list shows them."""
         for number in range(OPENING_RECORDS):
             if "create" in self.options.retried:
                 first = self.create()
                 yield [first, self._begin(first)]
             yield from self._whole_life(races_delete=self.options.races_deletes and number % 2 == 1)
-        yield from super().opening_groups(count, random)
+        yield from super().opening(count, random)
 
     def _whole_life(self, *, races_delete: bool) -> Iterator[list[Invocation]]:
         """Create, update and delete a record. Every node reads it in between, so that a cache has an old value."""
@@ -267,7 +267,7 @@ class Records(Workload):
             yield [*rivals, self.delete(name)]
             yield self.at_every_node([self.read(name)])
 
-    def checkpoint_groups(self) -> Iterator[list[Invocation]]:
+    def before_checkpoint(self) -> Iterator[list[Invocation]]:
         """Repeat the indeterminate writes, whose retries may have met the same fault, and then list the records.
 
         A service may answer each attempt of a create with the same ID, so that only the list shows a second record.

@@ -57,13 +57,13 @@ class Checkpoints:
         self._spent_ns = 0
 
     async def send_opening(self) -> None:
-        """Send `Workload.opening_groups` beside the load.
+        """Send `Workload.opening` beside the load.
 
         Some groups go to one node, and others to all. A mutex inside a process protects only against the first kind.
         """
         nodes = self._workload.nodes
         deadline_ns = self._clock.now_ns() + MAX_OPENING_NS
-        for group in self._workload.opening_groups(PARALLEL_PROBES, self._random):
+        for group in self._workload.opening(PARALLEL_PROBES, self._random):
             node_count = self._random.choice((1, len(nodes)))
             self._send(group, self._random.sample(nodes, node_count), to_any_node=False)
             await self._clients.finish_probes()
@@ -77,7 +77,7 @@ class Checkpoints:
             self._journal.activity.wait_for("the checks")
             with self._clients.pause.during():
                 await self._finish_requests()
-                for group in self._workload.checkpoint_groups():
+                for group in self._workload.before_checkpoint():
                     self._send(group, self._workload.nodes, to_any_node=True)
                     await self._finish_requests()
                 await self._judge()
