@@ -157,6 +157,9 @@ def test_a_fault_that_only_came_between_a_race_and_its_evidence_is_not_blamed(
         ("midlist 1; crash; midlist", ["crash"], True),
         ("midlist; crash; midlist", [], True),
         ("midlist; crash; midlist 1", [], False),
+        ("midlist; crash; midlist 1; midlist", ["crash"], True),
+        ("create 2 id=6; midlist 1; delete 2; crash; midlist", [], True),
+        ("create 2 id=6; midlist; midlist 1; delete 2; crash; midlist", ["crash"], True),  # This list lags.
     ],
 )
 def test_a_wrong_list_dates_from_the_first_checkpoint_after_which_it_stayed_wrong(lists, faults, is_dated):

@@ -14,6 +14,7 @@ from chaosctl.analysis.checks.check import Check, Timing
 from chaosctl.analysis.checks.evidence import caller_name, count_text, key_name, operation_evidence, value_text
 from chaosctl.analysis.checks.needs import CompleteRun, Sent
 from chaosctl.analysis.facts.deletes import may_read_stale
+from chaosctl.analysis.facts.list_gaps import first_list_with_gap
 from chaosctl.analysis.facts.pages import ListedItem, Place, may_have_unread_pages, skipped_items
 from chaosctl.analysis.facts.phases import Phases
 from chaosctl.analysis.facts.records import RecordHistory, RecordIndex, id_in, records_of
@@ -469,20 +470,27 @@ def _report_list(comparison: _Comparison) -> CheckResult:
 
 
 def _wrong_since_ns(recording: Recording, final: _Comparison) -> int | None:
-    """Return when a checkpoint first listed a record as wrongly as all later lists did, or None if none has."""
+    """Return when the list of a checkpoint first had an error that has lasted, or None if only the final one has."""
+    lacking = {each.record for each in final.mismatches if each.kind is _Kind.LACKING}
+    gap = first_list_with_gap(recording, lacking) if lacking else None
+    lists = [call for call in (gap, _first_list_with_wrong_value(recording, final)) if call]
+    return min((call.ended_ns for call in lists), default=None)
+
+
+def _first_list_with_wrong_value(recording: Recording, final: _Comparison) -> Call | None:
     owner_of = records_of(recording).owner_of
     lists = [call for call in successful_calls(recording, "list") if not call.invoked.final]
     final_values = grouped(final.call.result, owner_of)
-    wrong = [each.record for each in final.mismatches]
-    since_ns = None
+    wrong = [each.record for each in final.mismatches if each.kind is not _Kind.LACKING]
+    first = None
     for call in reversed(lists):
         values = grouped(call.result, owner_of)
         unchanged = [record for record in wrong if _last_change_ns(record) < call.sent_ns]
         wrong = [record for record in unchanged if values[record] == final_values[record]]
         if not wrong:
             break
-        since_ns = call.ended_ns
-    return since_ns
+        first = call
+    return first
 
 
 def _last_change_ns(record: RecordHistory) -> int:
