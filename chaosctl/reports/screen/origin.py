@@ -45,6 +45,8 @@ def origin_clauses(run: StoredRun) -> list[str]:
         return [f"{first_showed}, but its requests met no fault" if onset.is_conflict_without_fault else first_showed]
     if control.checks[name] is Verdict.FAIL:
         return [f"{NO_FAULT}: {first_showed}, and also in a fresh run without any fault"]
+    if set(control.without) != {fault.row.name for fault in onset.faults}:  # `check` has since dated it differently.
+        return [first_showed]
     return [first_showed, _control_clause(control, control.checks[name])]
 
 
