@@ -14,25 +14,21 @@ import shutil
 import subprocess
 import sys
 import tempfile
-import threading
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
-from dataclasses import dataclass, field
 from itertools import pairwise
 from pathlib import Path
 from statistics import median
 
 import msgspec
 
+from benchmarks.process_usage import sampling_processes
 from benchmarks.rows import Row, Size
 from chaosctl.applications.records.events import TrialEnded
 from chaosctl.applications.records.exploration import ApplicationExploration
-from chaosctl.applications.search import instance
 from chaosctl.recording.events import events_of
 from chaosctl.recording.files.stored_run import read_run
 from chaosctl.services.servers.system import load_system
 from chaosctl.support.errors import ExitCode
-from chaosctl.support.process_tree import descendants
 from chaosctl.support.units import NS_PER_S
 
 SHOP = Path(__file__).parents[1] / "examples" / "shop"
@@ -44,7 +40,6 @@ GITEA = Path(__file__).parents[1] / "examples" / "findings" / "gitea" / "gitea.t
 GITEA_GOAL_S = 180
 TCC = SHOP.with_name("tcc")
 TCC_GOAL_S = 240
-POLL_S = 0.25
 
 
 def measure(size: Size) -> Iterator[Row]:
@@ -69,7 +64,7 @@ def _tcc() -> Iterator[Row]:
 
 
 def _workers() -> Iterator[Row]:
-    with _sampling_processes() as usage:
+    with sampling_processes() as usage:
         alone = explore(SHOP / "outbox.toml", "--workers=1")
     several = explore(SHOP / "outbox.toml")
     yield _whole_search(several)
@@ -86,52 +81,13 @@ def _gitea() -> Iterator[Row]:
     if not shutil.which("gitea"):
         yield Row("Gitea", None, note="needs gitea in PATH")
         return
-    with _sampling_processes() as usage:
+    with sampling_processes() as usage:
         search = explore(GITEA, "--time=1h")
     note = f"{search.tried} trials on {search.workers} instances, {usage.machine_s:.0f} s of CPU"
     seconds = search.wall_s if search.verdict == "fail" else math.inf
     yield Row("Gitea: verdict", seconds, "s", at_most=GITEA_GOAL_S, note=note)
     share = 100 * sum(usage.own_s.values()) / usage.machine_s
     yield Row("Gitea: chaosctl's share of the CPU", share, "%", at_most=35, note="runners, adapters and supervisors")
-
-
-@dataclass
-class _Usage:
-    own_s: dict[int, float] = field(default_factory=dict)
-    """The CPU time of each process of chaosctl, when it was last seen."""
-    runner_bytes: list[int] = field(default_factory=list)
-    machine_s: float = 0
-
-
-@contextmanager
-def _sampling_processes() -> Iterator[_Usage]:
-    """Watch the processes of chaosctl below this one. The machine must have no other work."""
-    usage, is_over = _Usage(), threading.Event()
-    ticks_per_s = os.sysconf("SC_CLK_TCK")
-
-    def busy_s() -> float:
-        user, nice, system, _idle, _wait, irq, soft_irq = map(int, Path("/proc/stat").read_text().split()[1:8])
-        return (user + nice + system + irq + soft_irq) / ticks_per_s
-
-    def sample() -> None:
-        while not is_over.wait(POLL_S):
-            for pid in descendants(os.getpid()):
-                with suppress(OSError, IndexError):
-                    command = Path(f"/proc/{pid}/cmdline").read_bytes()
-                    fields = Path(f"/proc/{pid}/stat").read_text().rpartition(") ")[2].split()
-                    if b"from chaosctl" in command or b"-m\0chaosctl" in command:
-                        usage.own_s[pid] = (int(fields[11]) + int(fields[12])) / ticks_per_s
-                    if instance.__name__.encode() in command:
-                        usage.runner_bytes.append(int(fields[21]) * os.sysconf("SC_PAGE_SIZE"))
-
-    thread, since_s = threading.Thread(target=sample), busy_s()
-    thread.start()
-    try:
-        yield usage
-    finally:
-        is_over.set()
-        thread.join()
-        usage.machine_s = busy_s() - since_s
 
 
 def _checkout(rows: int) -> Iterator[Row]:

@@ -102,7 +102,8 @@ def _cost(goal: Goal, version: Version) -> Cost:
         raise NotImplementedError
     # This binds only the calling thread, and the processes that it starts.
     os.sched_setaffinity(0, {min(os.sched_getaffinity(0))})
-    return run_metered(shlex.split(goal.command), version.folder, exit_code=goal.exit_code, source=version.source)
+    variables = {"PYTHONPATH": str(version.source)}  # Its package then runs in place of the installed one.
+    return run_metered(shlex.split(goal.command), version.folder, exit_code=goal.exit_code, variables=variables)
 
 
 def _rows(goal: Goal, before: Cost, now: Cost) -> Iterator[Row]:

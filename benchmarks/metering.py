@@ -31,19 +31,19 @@ class Cost(NamedTuple):
     """The peak of its largest process."""
 
 
-def run_metered(arguments: list[str], folder: Path, *, exit_code: int = 0, source: Path | None = None) -> Cost:
+def run_metered(
+    arguments: list[str], folder: Path, *, exit_code: int | None = 0, variables: dict[str, str] | None = None
+) -> Cost:
     """Run `chaosctl ARGUMENTS` in a folder, and return its cost. What it prints is in the file `stdout` there.
 
-    `source` is a checkout whose package runs in place of the installed one.
+    It must end with `exit_code`, unless that is None. `variables` are added to its environment.
     """
     command = [sys.executable, __file__, *arguments]
     # Without a safe path, Python would take the scripts beside this one for modules of the same name.
-    environment = os.environ | {"PYTHONSAFEPATH": "1"}
-    if source is not None:
-        environment["PYTHONPATH"] = str(source)
+    environment = os.environ | {"PYTHONSAFEPATH": "1"} | (variables or {})
     report = subprocess.check_output(command, cwd=folder, env=environment)
     cost = msgspec.json.decode(report, type=Cost)
-    assert cost.exit_code == exit_code, f"chaosctl {' '.join(arguments)} exited with {cost.exit_code}"
+    assert exit_code in (None, cost.exit_code), f"chaosctl {' '.join(arguments)} exited with {cost.exit_code}"
     return cost
 
 

@@ -13,6 +13,7 @@ from benchmarks.rows import Row, Size
 SCRIPTS = (
     "commands",
     "earlier_commit",
+    "gate",
     "application",
     "compose",
     "search_time",

@@ -1,0 +1,90 @@
+"""Does the gate of a service fit a pull request?
+
+`chaosctl run` tests the API in orders/, which has two replicas, PostgreSQL and Redis. Times are real seconds of the
+whole command, from the start of Python to its exit. A run with the wrong verdict counts as infinitely slow.
+
+chaosctl's CPU time is that of its runner, adapters and supervisor. The rest of the command's CPU time is that of the
+API and its servers, with their starts and restarts.
+"""
+
+import math
+import os
+import sys
+import tempfile
+from collections.abc import Iterator
+from importlib.util import find_spec
+from pathlib import Path
+from typing import NamedTuple
+
+from benchmarks.metering import run_metered
+from benchmarks.process_usage import sampling_processes
+from benchmarks.rows import Row, Size
+from chaosctl.services.servers.system import load_system
+from chaosctl.support.errors import ExitCode
+
+ORDERS = Path(__file__).with_name("orders") / "orders.toml"
+PACKAGES = ("fastapi", "uvicorn", "sqlalchemy")
+
+QUICK_PLAN = '--set=plan="quick"'
+WITH_BUG = '--set=system.environment.BUG="1"'
+
+BUG_GOAL_S = 15
+QUICK_PLAN_GOAL_S = 45
+DEFAULT_PLAN_GOAL_S = 120
+CPU_GOAL_PERCENT = 50
+
+
+class _Gate(NamedTuple):
+    """What one run took."""
+
+    has_right_verdict: bool
+    wall_s: float
+    own_cpu_s: float
+    service_cpu_s: float
+
+
+def measure(size: Size) -> Iterator[Row]:
+    if missing := _install_command():
+        yield Row("orders API", None, note=missing)
+        return
+
+    bug = _run(QUICK_PLAN, WITH_BUG, expected=ExitCode.REGRESSED)
+    yield _time_row("a bug that needs no fault: until the quick plan fails", bug, BUG_GOAL_S)
+    if size is Size.TINY:
+        return
+
+    quick = _run(QUICK_PLAN, expected=ExitCode.PASSED)
+    yield _time_row("quick plan: until it passes", quick, QUICK_PLAN_GOAL_S)
+    yield _cpu_row("quick plan", quick)
+
+    default = _run(expected=ExitCode.PASSED)
+    yield _time_row("default plan: until it passes", default, DEFAULT_PLAN_GOAL_S)
+    yield _cpu_row("default plan", default)
+
+
+def _install_command() -> str:
+    """Return how to install something that the API needs and this machine lacks, or "" if it has everything."""
+    if not all(map(find_spec, PACKAGES)):
+        return f"pip install {' '.join(PACKAGES)}"
+    return load_system("postgresql").install_command() or load_system("redis").install_command()
+
+
+def _run(*options: str, expected: ExitCode) -> _Gate:
+    # The file starts `python3`, which needs the packages that this Python has.
+    variables = {"PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"}
+    with tempfile.TemporaryDirectory() as folder, sampling_processes() as usage:
+        cost = run_metered(["run", str(ORDERS), *options], Path(folder), exit_code=None, variables=variables)
+    own_cpu_s = sum(usage.own_s.values())
+    return _Gate(cost.exit_code == expected, cost.wall_s, own_cpu_s, cost.cpu_s - own_cpu_s)
+
+
+def _time_row(what: str, gate: _Gate, goal_s: float) -> Row:
+    if not gate.has_right_verdict:
+        return Row(what, math.inf, "s", at_most=goal_s, note=f"the wrong verdict, after {gate.wall_s:.0f} s")
+    return Row(what, gate.wall_s, "s", at_most=goal_s)
+
+
+def _cpu_row(plan: str, gate: _Gate) -> Row:
+    what = f"{plan}: chaosctl's CPU, against that of the API and its servers"
+    note = f"{gate.own_cpu_s:.1f} s and {gate.service_cpu_s:.1f} s"
+    return Row(what, 100 * gate.own_cpu_s / gate.service_cpu_s, "%", at_most=CPU_GOAL_PERCENT, note=note)
