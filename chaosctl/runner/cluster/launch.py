@@ -18,13 +18,14 @@ import msgspec
 
 from chaosctl.node.host import Settings
 from chaosctl.runner.cluster.member import DiskLoss, Member
+from chaosctl.runner.runtimes.command import Command
 from chaosctl.runner.runtimes.runtime import Launch
 
 
 class NodeProgram(msgspec.Struct, frozen=True):
     """What each node runs, and how that behaves. The defaults describe a program that knows only Maelstrom."""
 
-    command: tuple[str, ...] | None
+    command: Command | None
     """None if chaosctl forks the node itself, to run `pattern`."""
     pattern: str = ""
     queues_early_messages: bool = True

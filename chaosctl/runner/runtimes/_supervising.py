@@ -1,7 +1,8 @@
 """Main program of the supervisor process: a fork server for nodes. `supervisor.py` describes the protocol.
 
-The process has one thread and imports all modules of a pattern once, so starting a node takes only milliseconds. A
-forked child returns from `SupervisorLoop.serve` and runs the node from `main`, so it exits like any Python program.
+The process has one thread and imports all modules of a pattern or an adapter once, so starting a node takes only
+milliseconds. A forked child returns from `SupervisorLoop.serve` and runs the node from `main`, so it exits like any
+Python program.
 
 A process that has exited keeps its ID until its parent *reaps* it with `waitpid`. The supervisor first only reports the
 exit of a node, and reaps it when the runner sends `Forget`. So the runner never signals an ID that was given away.
@@ -33,6 +34,7 @@ import msgspec
 
 from chaosctl.node.host import SETTINGS_VARIABLE, Settings
 from chaosctl.patterns import load_pattern
+from chaosctl.runner.runtimes.command import OwnProgram
 from chaosctl.runner.runtimes.cpu_probe import MANY_NODES
 from chaosctl.runner.runtimes.lines import LineSplitter
 from chaosctl.runner.runtimes.supervisor import (
@@ -176,6 +178,8 @@ class SupervisorLoop:
     def _start(self, start: Start) -> NodeMain | None:
         if start.command is None:
             _preload_pattern(start.settings)  # In the parent, once, so that no child has to.
+        elif isinstance(start.command, OwnProgram):
+            _preload_program(start.command)
         stdin_read, stdin_write = os.pipe()
         stdout_read, stdout_write = os.pipe()
         stderr_read, stderr_write = os.pipe()
@@ -272,6 +276,9 @@ def _run_node(start: Start) -> None:
         node_process = importlib.import_module("chaosctl.runner.runtimes.node_process")
         node_process.main(load_pattern(start.settings.pattern), start.settings)
         return
+    if isinstance(start.command, OwnProgram):
+        importlib.import_module(start.command.module).main()
+        return
     signal.signal(signal.SIGPIPE, signal.SIG_DFL)  # Python ignores it; a program in another language expects it.
     try:
         os.execvp(start.command[0], start.command)  # noqa: S606 - no shell on purpose.
@@ -304,6 +311,13 @@ def _preload_pattern(settings: Settings) -> None:
         roles = load_pattern(settings.pattern).role_classes(settings.broken)
         dispatch.handler_table(tuple(roles.values()))
     gc.freeze()  # A collection in a child would otherwise copy every page of what we imported.
+
+
+def _preload_program(program: OwnProgram) -> None:
+    for name in (program.module, *program.later_imports):
+        with contextlib.suppress(ImportError):  # The node reports this error on its own stderr.
+            importlib.import_module(name)
+    gc.freeze()
 
 
 # Waiting for processes, and killing them.

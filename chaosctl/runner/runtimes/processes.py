@@ -146,7 +146,7 @@ class Processes:
             directory.mkdir(parents=True, exist_ok=True)
         except OSError as error:
             raise RunError(f"cannot create the data directory of {launch.node}: {error}") from error
-        command = None if launch.command is None else _resolve_command(launch.command)
+        command = _resolve_command(launch.command) if isinstance(launch.command, tuple) else launch.command
 
         self._running[launch.node] = _Process(launch, requested_ns=self.now_ns())
         if self._input_allowed.is_set() and len(self._starting_processes()) > MANY_NODES:

@@ -18,6 +18,7 @@ import msgspec
 
 from chaosctl.node.host import Settings
 from chaosctl.node.scheduler import WaitQueue
+from chaosctl.runner.runtimes.command import Command
 from chaosctl.runner.runtimes.machine_lag import CpuStall, MachineDelay
 from chaosctl.runner.runtimes.stderr_log import StderrExcerpt
 
@@ -117,8 +118,8 @@ class Launch(msgspec.Struct, frozen=True):
     node: str
     incarnation: int
     """How often the node was started before."""
-    command: tuple[str, ...] | None
-    """Program and arguments, or None for the built-in pattern in `settings`."""
+    command: Command | None
+    """None for the built-in pattern in `settings`."""
     settings: Settings
     wipe: bool = False
     """Start with an empty disk."""

@@ -27,6 +27,7 @@ from chaosctl.runner.data_folders import remove_disk, small_disk
 from chaosctl.runner.data_folders.private_folder import remove_private_folder
 from chaosctl.runner.data_folders.shared_memory import remove_shared_memory
 from chaosctl.runner.data_folders.short_paths import remove_short_path
+from chaosctl.runner.runtimes.command import Command
 
 SUPERVISOR_PROGRAM = (
     "import sys; sys.path[:] = sys.argv[5:]; from chaosctl.runner.runtimes._supervising import main; main()"
@@ -58,7 +59,8 @@ class Supervisor:
     def __init__(self, run: Path | None = None, nodes: Collection[str] = ()) -> None:
         self.socket, child_socket = socket.socketpair()
         run_folder = str(run.absolute()) if run else ""
-        arguments = [str(child_socket.fileno()), str(os.getpid()), run_folder, ",".join(nodes), *sys.path]
+        import_path = map(os.path.abspath, sys.path)  # A forked node changes its working directory.
+        arguments = [str(child_socket.fileno()), str(os.getpid()), run_folder, ",".join(nodes), *import_path]
         with child_socket, ExitStack() as after_failure:
             after_failure.callback(self.socket.close)
             self.process = subprocess.Popen(
@@ -114,7 +116,7 @@ class Start(msgspec.Struct, frozen=True, tag="start"):
     node: str
     incarnation: int
     """How often the node was started before."""
-    command: tuple[str, ...] | None
+    command: Command | None
     settings: Settings
 
 
