@@ -21,6 +21,7 @@ import psutil
 
 from chaosctl.support.capabilities import PR_SET_PDEATHSIG, access_to_process
 from chaosctl.support.libc import call_libc, libc
+from chaosctl.support.thread_files import read_thread_files
 
 PR_SET_CHILD_SUBREAPER = 36
 """An option of prctl(2)."""
@@ -127,7 +128,8 @@ def descendants(root: int) -> list[int]:
     pids = [root]
     if Path(f"/proc/{os.getpid()}/task/{os.getpid()}/children").exists():  # 40 times as fast as psutil's scan.
         for pid in pids:  # Breadth first: the list grows during the loop.
-            pids += [int(word) for text in _read_thread_files(pid, "children") for word in text.split()]
+            for children in read_thread_files(pid, "children").values():
+                pids += map(int, children.split())
     else:
         pids += orphans_of(root, with_group=True)
         for pid in tuple(pids):
@@ -144,7 +146,8 @@ def is_waiting(root: int) -> bool:
     pids = [root, *descendants(root)]
     # psutil does not help: on Linux it sees only the first thread, and on macOS it calls every process running.
     if sys.platform == "linux":
-        states = [stat.rpartition(") ")[2] for pid in pids for stat in _read_thread_files(pid, "stat")]
+        stats = [stat for pid in pids for stat in read_thread_files(pid, "stat").values()]
+        states = [stat.rpartition(b") ")[2].decode() for stat in stats]
     else:
         command = ["/bin/ps", "-o", "state=", "-p", ",".join(map(str, pids))]
         states = subprocess.run(command, capture_output=True, text=True, check=False).stdout.split()
@@ -184,14 +187,6 @@ def _stop_threads(pid: int) -> None:
         with suppress(OSError):
             for thread in os.listdir(f"/proc/{pid}/task"):
                 libc().tgkill(pid, int(thread), signal.SIGSTOP)
-
-
-def _read_thread_files(pid: int, file: str) -> Iterator[str]:
-    """Yield the content of a /proc file for each thread of a process. Threads that exit meanwhile are skipped."""
-    with suppress(OSError):
-        for thread in os.listdir(f"/proc/{pid}/task"):
-            with suppress(OSError):
-                yield Path(f"/proc/{pid}/task/{thread}/{file}").read_text(errors="replace", encoding="utf-8")
 
 
 def _send_signal(pid: int, signal_number: int) -> None:
