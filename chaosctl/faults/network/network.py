@@ -204,8 +204,7 @@ class Network:
         """Return whether `route` would let TCP data over this link arrive at once, and no fault would count it."""
         if self._effects and any(effect.covers(source, dest, TCP_DATA, port) for effect in self._effects):
             return False
-        # After a power cut, the proxy must check for each connection whether its sender is gone.
-        return not self.power_cuts.get(source) and self._links[source, dest, TCP_DATA].fixed_ns == 0
+        return self._links[source, dest, TCP_DATA].fixed_ns == 0
 
     def bandwidth(self, source: str, dest: str, port: int | None = None) -> float | None:
         """Return the bytes per second to which faults limit the connections over a link; None without a limit."""

@@ -247,6 +247,8 @@ class Pipe:
         for message in part.messages:
             if message.hold or message.pause or message.faults:
                 return False
+        if self._network.power_cuts and self._has_sender_lost_power():
+            return False
         return self._network.is_clear(*self._possible_links[0], self._port)
 
     async def _hand_over(self, part: _Part) -> None:

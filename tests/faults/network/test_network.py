@@ -347,13 +347,12 @@ def test_ordered_link_holds_later_messages_and_releases_all_through_timers() -> 
 # What the TCP proxy and the packet switch ask.
 
 
-def test_link_is_clear_without_latency_faults_and_power_cuts() -> None:
+def test_link_is_clear_without_latency_and_faults() -> None:
     network = make_network({"from": "n4", "latency": constant_latency("1ms")}, latency=constant_latency("0ms"))
     assert network.is_clear("n1", "n9")
     network.add_effect(Effect(match_link("n1", "n9")))
     network.add_effect(Effect(is_vote))
-    network.cut_power("n3")
-    assert [source for source in ("n1", "n2", "n3", "n4") if network.is_clear(source, "n9")] == ["n2"]
+    assert [source for source in ("n1", "n2", "n3", "n4") if network.is_clear(source, "n9")] == ["n2", "n3"]
 
 
 def test_narrowest_bandwidth_of_a_link_decides() -> None:
