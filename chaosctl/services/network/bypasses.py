@@ -14,7 +14,7 @@ import trio
 
 from chaosctl.services.network.carrier import RootPids, RunContext
 from chaosctl.services.network.loopback import Loopback
-from chaosctl.services.network.socket_owners import SocketOwners
+from chaosctl.services.network.socket_owners import SocketOwners, own_inodes
 from chaosctl.services.network.tcp_table import connections_of
 from chaosctl.support.process_tree import descendants
 
@@ -55,7 +55,8 @@ def _read_table(loopback: Loopback, ports: Iterable[int], owners: SocketOwners) 
     while True:
         previous_rows, rows = rows, set(row_pattern.findall(loopback.tcp_table()))
         port_by_inode = {int(inode): int(port, 16) for port, inode in rows - previous_rows}
-        nodes = owners.nodes_by_inode(port_by_inode.keys())
+        # Most are the proxy's own. The search for one of those would read every descriptor of every node, in vain.
+        nodes = owners.nodes_by_inode(port_by_inode.keys() - own_inodes()) if port_by_inode else {}
         yield {(node, port_by_inode[inode]) for inode, node in nodes.items() if node}
 
 

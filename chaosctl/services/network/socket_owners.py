@@ -9,6 +9,7 @@ The TCP proxy needs this to apply the right faults: a partition between n1 and n
 
 import math
 import os
+import re
 import socket
 import sys
 from collections.abc import Iterator, Set
@@ -25,6 +26,8 @@ from chaosctl.services.network.socket_diag import socket_state
 from chaosctl.services.network.tcp_table import connections_of
 from chaosctl.support.capabilities import access_to_process
 from chaosctl.support.process_tree import descendants, parent_of
+
+SOCKET_LINK = re.compile(r"socket:\[(?P<inode>\d+)\]")
 
 MAX_RECENT_PIDS = 100
 """Few processes open most connections, so those that did recently are searched first."""
@@ -131,6 +134,12 @@ class SocketOwners:
         while pid > 1 and pid not in nodes_by_root:
             pid = parent_of(pid)
         return nodes_by_root.get(pid)
+
+
+def own_inodes() -> set[int]:
+    """Return the sockets that this process has open."""
+    links = map(SOCKET_LINK.fullmatch, _descriptor_links(os.getpid()))
+    return {int(link["inode"]) for link in links if link}
 
 
 def _descriptor_links(pid: int) -> Iterator[str]:
