@@ -15,6 +15,7 @@ from chaosctl.faults.partition import Partition
 from chaosctl.faults.plan import PlannedFault
 from chaosctl.faults.schedule import Schedule
 from chaosctl.recording.event_types.runner import NotTried
+from chaosctl.runner.journaling.clock import POLL_NS
 from chaosctl.runner.subjects.deployment import Parts
 from chaosctl.services.deployment.leaders import Leaders
 from chaosctl.services.deployment.majority import Majority
@@ -24,6 +25,8 @@ from chaosctl.services.deployment.step_load import SETTLE_NS, StepLoad
 from chaosctl.services.experiment.model import ServiceExperiment
 from chaosctl.services.experiment.step import FaultStep
 from chaosctl.support.units import END_OF_TIME, NS_PER_S
+
+FAULT_POLL_NS = 5 * POLL_NS
 
 MAX_RESTART_NS = 10 * NS_PER_S
 """How long we wait for nodes that restart in a partition.
@@ -120,7 +123,13 @@ class StepFaults:
             await self._load.write_during_action(planned)
         await self._load.write_and_read_across(fault)
         await self._load.send_during_fault(planned)
-        await self._clock.wait_while(self._schedule.is_busy)
+        await self._wait_for_end()
+
+    async def _wait_for_end(self) -> None:
+        """Wait until no fault is active. Most end by a timer, so we look just after each timer, and else rarely."""
+        while self._schedule.is_busy():
+            until_timer_ns = self._schedule.next_change_ns() - self._clock.now_ns()
+            await self._clock.sleep(min(max(until_timer_ns, 0) + POLL_NS, FAULT_POLL_NS))
 
     # Pairs. A node that restarts while it cannot reach its peers may give up and exit. Where a pair causes that, it
     # sets `may_fail_to_start_until_ns`, so that such a node is started again and is not blamed.
