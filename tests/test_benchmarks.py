@@ -43,6 +43,12 @@ def test_tiny_run_prints_rows_and_leaves_the_page_alone(script):
     assert_tiny_run_works(script)
 
 
+@pytest.mark.conformance
+@pytest.mark.processes
+def test_tiny_run_of_the_gate_prints_rows():
+    assert_tiny_run_works("gate")
+
+
 @pytest.mark.thorough
 @pytest.mark.parametrize(
     ("value", "result"),
