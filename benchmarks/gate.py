@@ -62,8 +62,8 @@ def measure(size: Size) -> Iterator[Row]:
     yield _cpu_row("default plan", default)
 
 
-def _install_command() -> str:
-    """Return how to install something that the API needs and this machine lacks, or "" if it has everything."""
+def _install_command() -> str | None:
+    """Return how to install something that the API needs and this machine lacks, or None if it has everything."""
     if not all(map(find_spec, PACKAGES)):
         return f"pip install {' '.join(PACKAGES)}"
     return load_system("postgresql").install_command() or load_system("redis").install_command()
