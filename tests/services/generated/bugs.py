@@ -212,8 +212,28 @@ class ListIgnoresUpdates(Bug):
     needs_restart = False
 
     def listed(self, owner):
-        first_notes = dict(self.execute("select position, first_note from orders"))
-        return [order._replace(note=first_notes[order.position]) for order in super().listed(owner)]
+        return [order._replace(note=order.first_note) for order in super().listed(owner)]
+
+
+class UpdateResetsField(Bug):
+    """A PATCH must keep what it omits."""
+
+    violates = "fields-kept"
+    needs_restart = False
+    habits = "update_method=patch"
+
+    def update(self, order, note):
+        super().update(order, note)
+        self.execute("update orders set quantity = 0 where position = ?", order.position)
+
+
+class RestartZeroesField(Bug):
+    """A migration damages a column that no read extracts."""
+
+    violates = "fields-kept"
+
+    def recover(self):
+        self.execute("update orders set quantity = 0")
 
 
 class FailsSomeReads(Bug):
@@ -249,4 +269,6 @@ BUGS = {
     "update-races-delete": UpdateRacesDelete,
     "caches-deleted-orders": CachesDeletedOrders,
     "list-ignores-updates": ListIgnoresUpdates,
+    "update-resets-field": UpdateResetsField,
+    "restart-zeroes-field": RestartZeroesField,
 }

@@ -94,7 +94,7 @@ RETRY_KEYS = ['headers = { Idempotency-Key = "{id}" }', "retries = 2"]
 
 
 def _create_keys(service: Service, root: str) -> list[str]:
-    keys = [f"body = {{ {_note(service)}, quantity = 7 }}"]
+    keys = [f'body = {{ {_note(service)}, quantity = 7, currency = "eur" }}']
     if service.ids != "client":
         has_body = service.writes in ("record", "accepted")
         keys.append(f'extract = "{root}id"' if has_body else 'extract = "header:Location"')

@@ -39,6 +39,9 @@ class Service:
     volatile: Switch = "no"
     """A record has a field that differs in each response."""
 
+    formats_field: Switch = "no"
+    """The currency "eur" comes back as "EUR"."""
+
     new_field: Switch = "no"
     """After a restart, as after an upgrade, records and envelopes have one more field."""
 
@@ -55,6 +58,7 @@ class Service:
     """
 
     update_method: Literal["put", "patch"] = "put"
+    """put: it replaces the order, so the currency that it omits is gone (RFC 9110, section 9.3.4)."""
 
     deletes: Literal["204", "null", "always-204", "soft", "later"] = "204"
     """204: without a body (DRF, DestroyModelMixin).
