@@ -6,8 +6,10 @@ import pytest
 
 from chaosctl.analysis.facts.steps import first_proof, skipped_after_proof
 from chaosctl.experiment.toml.dump import dump
+from chaosctl.runner.planning import load_plan
 from chaosctl.search import seed_job
 from chaosctl.search.baselines.experiment_edits import OTHER_DEFAULT_PLAN, conditions_of, edited_conditions
+from chaosctl.services.explore_stages import drawn_plan
 from chaosctl.support.errors import BadInput
 from tests.conftest import ends_as, plan_of
 from tests.services.generated.experiment_file import experiment_file
@@ -51,6 +53,12 @@ def test_whole_plan_is_an_error_with_own_faults():
 def test_the_runs_of_a_sweep_or_a_comparison_have_the_whole_plan():
     job = seed_job.SeedJob(dump(plan_of(with_default_plan()).experiment), seed=1)
     assert not seed_job.plan_of(job).experiment.ends_at_proof
+
+
+def test_the_random_faults_of_explore_end_at_a_proof(tmp_path):
+    file = tmp_path / "shop.toml"
+    file.write_text(experiment_file(Service()))
+    assert drawn_plan(load_plan(file, seed=1, overrides=[], simulate=False), seed=1, limit_s=5).experiment.ends_at_proof
 
 
 def test_only_a_baseline_with_checkpoints_is_compared_with_a_plan():
