@@ -102,11 +102,11 @@ def test_a_reply_has_only_the_changed_fields_and_no_secret(monkeypatch, key_pref
         stored = json.loads(service.requests[-1].body)
 
         def read(document):
-            service.respond(200, json.dumps(document).encode())
+            service.respond(200, json.dumps({"node": document}).encode())
             query = {"created": 5, "updates": [], "roles": dict.fromkeys(body, "kept")}
             return reply_of(driver, {"type": "read", "key": 1, FIELDS: query})
 
-        assert FIELDS not in read(stored)
+        assert read(stored) == {"type": "read_ok", "value": 5, "in_reply_to": 1}
         reply = read(stored | {"pin": "HUNTER22", "name": "hunter22"})
     assert [field["name"] for field in reply[FIELDS]["changed"]] == ["pin", "name"]
     assert "hunter" not in json.dumps(reply).lower()
