@@ -250,14 +250,17 @@ def _outcome_of_write(info: RunInfo, record: RecordHistory, deciding: Call, atte
         return "info" if record.may_be_deleted_by(deciding) else "ok"
     if any(call.verb == "update" and call.error == MISSING for call in attempts):
         return "info"
-    if info.service.may_reject_repeated_put and any(map(_is_rejected_update, attempts)):
+    if any(call.verb == "update" and may_be_rejected_repeat(info, call) for call in attempts):
         return "info"
     return deciding.outcome
 
 
-def _is_rejected_update(call: Call) -> bool:
-    """Return whether the service itself has said no, unlike a rate limit or a node that is down."""
-    return call.verb == "update" and call.error in REJECTIONS
+def may_be_rejected_repeat(info: RunInfo, write: Call) -> bool:
+    """Return whether the service may have said no to a proxy's repeat of a create or update that has taken effect.
+
+    A rate limit or a node that is down is no such rejection.
+    """
+    return write.verb in info.service.retried_puts and write.error in REJECTIONS
 
 
 # The rows of a register.

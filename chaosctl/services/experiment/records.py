@@ -27,10 +27,6 @@ def derived_options(operations: Mapping[str, OperationTable], promises: Collecti
     }
 
 
-def may_reject_repeated_put(operations: Mapping[str, OperationTable]) -> bool:
-    return "update" in retried_puts(operations)
-
-
 def retried_puts(operations: Mapping[str, OperationTable]) -> tuple[str, ...]:
     """Return the writes that a proxy may repeat, and whose repeat the service may reject."""
     return tuple(name for name, request in operations.items() if request.put and request.retries)

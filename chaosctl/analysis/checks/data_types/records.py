@@ -20,13 +20,13 @@ from chaosctl.analysis.facts.phases import Phases
 from chaosctl.analysis.facts.records import RecordHistory, RecordIndex, id_in, records_of
 from chaosctl.analysis.facts.reused_ids import unjudged_records
 from chaosctl.analysis.facts.second_records import received_creates, second_records
-from chaosctl.analysis.facts.tombstones import value_found
+from chaosctl.analysis.facts.tombstones import may_be_rejected_repeat, value_found
 from chaosctl.analysis.findings.advice import too_few_final_reads, too_few_operations
 from chaosctl.analysis.findings.pages import only_first_page
 from chaosctl.analysis.findings.result import Anomaly, CheckResult, Damage, Evidence, Rank, passed, violated
 from chaosctl.recording.calls import Call, successful_calls
 from chaosctl.recording.files.verdict_document import Overdue
-from chaosctl.recording.recording import Recording
+from chaosctl.recording.recording import Recording, RunInfo
 from chaosctl.support.grouping import grouped
 from chaosctl.support.units import END_OF_TIME
 
@@ -355,7 +355,7 @@ def _compare(recording: Recording, call: Call) -> _Comparison:
         if is_unread or record.calls[0].invoked.index > call.invoked.index:
             continue
         values = _without_second_records(recording, record, listed[record], found.get(record))
-        if mismatch := _mismatch(records, record, values, found.get(record), found_values):
+        if mismatch := _mismatch(recording, record, values, found.get(record), found_values):
             mismatches.append(mismatch)
     return _Comparison(call, reads, mismatches)
 
@@ -385,12 +385,13 @@ def _final_reads_at(recording: Recording, node: str) -> Iterator[tuple[RecordHis
 
 
 def _mismatch(
-    records: RecordIndex, record: RecordHistory, listed: list[object], found: object, found_values: set[object]
+    recording: Recording, record: RecordHistory, listed: list[object], found: object, found_values: set[object]
 ) -> _Mismatch | None:
     """Compare the listed values of a record with the value that its read has found."""
+    records = records_of(recording)
     if repeats := [value for value, count in Counter(listed).items() if count > 1]:
         return _Mismatch(record, _Kind.REPEATED, repeats[0])
-    extra = _unexplained_values(record, listed, found_values)
+    extra = _unexplained_values(recording.info, record, listed, found_values)
     is_unlisted = records.owner_of(found) is record and found not in listed
     if is_unlisted and extra:
         return _Mismatch(record, _Kind.OUTDATED, extra[0])
@@ -403,11 +404,16 @@ def _mismatch(
     return None
 
 
-def _unexplained_values(record: RecordHistory, listed: list[object], found_values: set[object]) -> list[object]:
+def _unexplained_values(
+    info: RunInfo, record: RecordHistory, listed: list[object], found_values: set[object]
+) -> list[object]:
     """Return the listed values of a record that no read has found, and that no indeterminate create explains."""
     unread = [value for value in listed if value not in found_values]
     # An indeterminate create may have made a record with an unknown ID, even after the delete of the known one.
-    has_indeterminate_create = any(call.outcome == "info" for call in record.creates)
+    # So may a PUT that was rejected, if that was the response to a proxy's repeat.
+    has_indeterminate_create = any(
+        call.outcome == "info" or may_be_rejected_repeat(info, call) for call in record.creates
+    )
     if has_indeterminate_create and (record.key is None or record.delete):
         return [value for value in unread if value != record.name]
     return unread

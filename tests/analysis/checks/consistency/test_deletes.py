@@ -6,7 +6,7 @@ import pytest
 
 from chaosctl.analysis.metrics.consistency import lost_writes
 from chaosctl.recording.semantics import Semantics
-from tests.analysis.checks.record_histories import FINAL_READS_MS
+from tests.analysis.checks.record_histories import FINAL_READS_MS, records_run
 from tests.analysis.checks.recording_builder import RecordingBuilder
 
 STORE = Semantics("register", {"get": "read", "put": "write", "drop": "delete"})
@@ -96,10 +96,16 @@ def test_an_http_delete_that_finds_nothing_may_have_deleted(data_type, error, st
 )
 def test_a_rejected_update_may_show_only_if_a_proxy_may_have_repeated_it(error, is_retried_put, verdict):
     records = Semantics.with_usual_names("records", is_keyed=True)
-    run = RecordingBuilder(semantics=records, nodes=1, may_reject_repeated_put=is_retried_put)
+    run = RecordingBuilder(semantics=records, nodes=1, retried_puts=("update",) if is_retried_put else ())
     run.then("create", value=[7, 7], result=[7, 7, 16]).then("update", f"fail:{error}", value=[7, 8])
     run.then("read", value=[7, None], result=[7, 8])
     assert run.check("linearizable").result == verdict
+
+
+@pytest.mark.parametrize(("retried_puts", "verdict"), [(("create",), "pass"), (("update",), "fail"), ((), "fail")])
+def test_a_rejected_create_may_be_listed_only_if_a_proxy_may_have_repeated_it(retried_puts, verdict):
+    run = records_run("create 1 id=1; create 2 fail; final 1 1; list 1 2", retried_puts=retried_puts)
+    assert run.check("list-matches-reads").result == verdict
 
 
 def test_a_write_after_a_delete_can_be_lost():
