@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 import chaosctl
-from tests.runner.workloads.test_http_errors import NOTES
+from tests.runner.workloads.limited_experiment import NOTES
 
 SCRIPT = Path(__file__).parents[3] / "examples" / "histories" / "recount.py"
 

@@ -1,23 +1,12 @@
 """What clients make of a 429, a 503 and a rejected repeat. The system is limited_notes.py."""
 
-from pathlib import Path
-
 import pytest
 
 from chaosctl.analysis.findings.overload import rate_limit_advice
 from chaosctl.recording.calls import calls_of, workload_calls
 from chaosctl.reports.details.rejections import refused_503_hint, server_error_note
 from chaosctl.support.units import NS_PER_S
-
-NOTES = f"""
-name = "notes"
-seed = 1
-duration = "2s"
-grace = "0s"
-recovery_timeout = "5s"
-system = {{ pattern = "{Path(__file__).with_name("limited_notes.py").as_posix()}", nodes = 1 }}
-workload = {{ rate = 30, options = {{ sends = ["create", "read"] }} }}
-"""
+from tests.runner.workloads.limited_experiment import NOTES
 
 REPEATED = 'workload.options={ sends = ["create", "read"], reads = 0, retried = ["create"], create_retries = 2 }'
 
