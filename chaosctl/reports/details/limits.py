@@ -151,7 +151,7 @@ def _missing_kinds(recording: Recording) -> list[str]:
     is_covered = {
         "crash": "crash" in stops or "power cut" in stops,
         "partition": any(isinstance(fault, Partition) for fault in faults),
-        "SIGTERM": "graceful shutdown" in stops,
+        "SIGTERM": "graceful shutdown" in stops or any(row.is_upgrade for row in recording.faults),
         "power cut": "power cut" in stops,
         "pause": any(isinstance(fault, Pause) for fault in faults),
         "delay": any(isinstance(fault, Delay) for fault in faults),
