@@ -211,9 +211,8 @@ class Health:
         is_required = self.must_serve(route) and not self._could_be_healthy(self.routes[route], outcome)
         symptom: OutageSymptom = "refuses" if outcome.refused else "fails"
         name = self.name_of(route, outcome.f)
-        return UnavailableOperation(
-            route.node, name, error, outcome.final, is_required, symptom, is_rate_limited=outcome.retry_after > 0
-        )
+        failure = UnavailableOperation(route.node, name, error, outcome.final, is_required, symptom)
+        return replace(failure, is_rate_limited=outcome.retry_after > 0, status=outcome.status)
 
     def name_of(self, route: Route, f: str) -> str:
         """Return what to call an operation on a route. A list shares the route of reads, but is still called a list."""

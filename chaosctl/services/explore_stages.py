@@ -56,6 +56,7 @@ from chaosctl.services.experiment.drawn_steps import draw_steps
 from chaosctl.services.experiment.model import ServiceExperiment
 from chaosctl.services.experiment.step import steps_of
 from chaosctl.services.experiment.timetable import STEP_INTERVAL_S, Timetable
+from chaosctl.services.experiment.validation.release import NOT_FOR_EXPLORE
 from chaosctl.services.experiment.watched_files import why_no_crash_points
 from chaosctl.services.process.call_filter import can_filter
 from chaosctl.support.errors import BadInput
@@ -87,6 +88,8 @@ NEEDS_SECCOMP = (
 def explore_service(plan: Plan, options: ExploreOptions, _results: Path, display: Display) -> Sweep:
     """Run the default plan and the crash points, and drawn steps if `options` give time or seeds. Raises BadInput."""
     experiment = _experiment_of(plan)
+    if experiment.release:
+        raise BadInput(f"{experiment.release.place_of('') or experiment.name}: release: {NOT_FOR_EXPLORE}")
     if experiment.system.outlives_run:
         problem = "chaosctl can inject faults only into programs that it starts. Replace `endpoints` with `start`."
         raise BadInput(f"{experiment.name}: {problem}")

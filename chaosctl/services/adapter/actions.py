@@ -43,20 +43,27 @@ class Actions(msgspec.Struct, frozen=True):
         """Do an action, and return its error without secrets, or "" if it has succeeded."""
         try:
             if act.run:
-                command = expand(self.instructions.fill(act.run, {PID: self.programs.pid}))
-                self._run(command, act.timeout)
+                self._run(act)
             else:
                 self.driver.act(act.name, act.timeout)
         except (Rejected, Indeterminate) as error:
             return mask(str(error)) or type(error).__name__
         return ""
 
-    def _run(self, command: list[str], timeout_s: float) -> None:
-        """Run a command in the folder and environment of the node's program. Raises Rejected if it fails.
+    def _filled(self, words: list[str]) -> list[str]:
+        return expand(self.instructions.fill(words, {PID: self.programs.pid}))
+
+    def _run(self, act: Act) -> None:
+        """Run a command, by default in the folder and environment of the node's program. Raises Rejected if it fails.
 
         Afterwards, we kill the processes that the command has left behind.
         """
+        command = self._filled(act.run)
         folder, variables = folder_and_variables(self.driver.system)
+        variables |= zip(act.environment, self._filled(list(act.environment.values())), strict=True)
+        if act.folder:
+            [folder] = self._filled([act.folder])
+            variables["PWD"] = folder
         try:
             process = self.dispatcher.run(
                 lambda: subprocess.Popen(
@@ -75,7 +82,7 @@ class Actions(msgspec.Struct, frozen=True):
         tail = bytearray()
         reader = threading.Thread(target=_keep_tail, args=(cast("BufferedReader", process.stdout), tail), daemon=True)
         reader.start()
-        problem = finish_command(process, timeout_s)
+        problem = finish_command(process, act.timeout)
         reader.join(MAX_DRAIN_S)
 
         output = mask_bytes(bytes(tail)).decode(errors="replace")

@@ -6,17 +6,23 @@
 An action that fails or is overdue has not tested what the file has asked for, so its event makes the verdict `unknown`.
 One that another fault's crash interrupts has not failed. Nor has an upgrade after which the node does not start: the
 checks judge that like any other restart.
+
+The actions of `[release]` also bring the folder and the environment of their version. A migration that fails is a
+finding about the new version, so it has an event of its own.
 """
 
 from collections.abc import Callable
 from itertools import count
 
+from msgspec.structs import replace
+
 from chaosctl.node.messages import Act
-from chaosctl.recording.event_types.runner import CommandFailed
+from chaosctl.recording.event_types.runner import CommandFailed, MigrationFailed, VersionChanged
 from chaosctl.runner.journaling.clock import POLL_NS
 from chaosctl.runner.subjects.deployment import Parts
 from chaosctl.services.adapter.driver import Instructions
 from chaosctl.services.experiment.model import ActionTable, ServiceExperiment
+from chaosctl.services.experiment.release_plan import UNDO_MIGRATION, release_actions
 from chaosctl.support.text import as_sentence, printable
 from chaosctl.support.units import NS_PER_S, to_ns
 
@@ -35,19 +41,22 @@ class ServiceAdministrator:
         self._clock = parts.clock
         self._journal = parts.journal
         self._numbers = count()
+        release = parts.experiment.release
+        self._release_actions = release_actions(release, self._system) if release else {}
+        self.has_migration_failed = False
 
     def fill(self, words: list[str], node: str) -> list[str]:
         return Instructions.read(self._members.data_directory(node)).fill(words, {})
 
     def is_upgrade(self, action: str, node: str) -> bool:
-        table = self._system.service_of(node).actions.get(action)
+        table = self._table_of(action, node)
         return bool(table and table.start)
 
     def begin(self, action: str, node: str, when_ended: Callable[[], object]) -> bool:
-        table = self._system.service_of(node).actions.get(action)
+        table = self._table_of(action, node)
         if table is None:  # A trigger has chosen a node of another service.
             return False
-        has_ended = self._upgrade(table, node) if table.start else self._ask_adapter(action, table, node)
+        has_ended = self._upgrade(action, table, node) if table.start else self._ask_adapter(action, table, node)
 
         def poll() -> None:
             if has_ended():
@@ -58,14 +67,31 @@ class ServiceAdministrator:
         self._clock.call_at(self._clock.now_ns() + POLL_NS, poll)
         return True
 
-    def _upgrade(self, action: ActionTable, node: str) -> Callable[[], bool]:
+    def choose_version(self, action: str, node: str) -> None:
+        """Let a node run the program of an upgrade from its next start on."""
+        table = self._table_of(action, node)
+        assert table is not None, "the node has this action"
+        data_folder = self._members.data_directory(node)
+        instructions = Instructions.read(data_folder)
+        options = instructions.recipe.options
+        options["start"] = table.start_of(node)
+        if of_release := self._release_actions.get(action):
+            options["folder"] = of_release.service.folder
+            options["environment"] = self._system.environment | of_release.service.environment_of(node)
+            self._journal.event(VersionChanged, node=node, version=of_release.version)
+        instructions.write(data_folder)
+
+    def _table_of(self, action: str, node: str) -> ActionTable | None:
+        if action in self._release_actions:
+            return self._release_actions[action].table
+        return self._system.service_of(node).actions.get(action)
+
+    def _upgrade(self, name: str, action: ActionTable, node: str) -> Callable[[], bool]:
         """Restart a node with another command. Return the test of whether it is back, or has failed to come back."""
         members, member = self._members, self._members.by_name[node]
         old_incarnation = member.incarnation
         members.terminate(node, action.kill_after)
-        instructions = Instructions.read(members.data_directory(node))
-        instructions.recipe.options["start"] = action.start_of(node)
-        instructions.write(members.data_directory(node))
+        self.choose_version(name, node)
         members.restart(node)
 
         def has_ended() -> bool:
@@ -79,7 +105,10 @@ class ServiceAdministrator:
         """Send an action to a node. Return the test of whether it has ended, which also records a failure."""
         member = self._members.by_name[node]
         number, incarnation, own_exit_count = next(self._numbers), member.incarnation, member.own_exit_count
-        self._members.send_control(node, Act(number=number, name=name, run=action.run or [], timeout=action.timeout))
+        act = Act(number=number, name=name, run=action.run or [], timeout=action.timeout)
+        if of_release := self._release_actions.get(name):
+            act = replace(act, folder=of_release.service.folder, environment=of_release.service.environment_of(node))
+        self._members.send_control(node, act)
         start_ns = self._clock.now_ns()
 
         def has_ended() -> bool:
@@ -100,8 +129,14 @@ class ServiceAdministrator:
                 return False
 
             if error:
-                why = as_sentence(f'Action "{name}" failed at {node}: {printable(error, MAX_ERROR_CHARS)}')
-                self._journal.event(CommandFailed, node=node, why=why)
+                self._record_failure(name, node, printable(error, MAX_ERROR_CHARS))
             return True
 
         return has_ended
+
+    def _record_failure(self, name: str, node: str, error: str) -> None:
+        if name in self._release_actions:
+            self.has_migration_failed = True
+            self._journal.event(MigrationFailed, node=node, why=error, is_rollback=name == UNDO_MIGRATION)
+        else:
+            self._journal.event(CommandFailed, node=node, why=as_sentence(f'Action "{name}" failed at {node}: {error}'))

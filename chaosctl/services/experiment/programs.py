@@ -1,13 +1,22 @@
 """Locates the programs of services, and their scenario."""
 
 import os
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import TypeVar
 
 from chaosctl.experiment.toml.positions import path_text
 from chaosctl.runner.programs import resolve_faults, resolve_in_folder, resolve_installed_command
 from chaosctl.services.experiment.application_model import ApplicationExperiment
-from chaosctl.services.experiment.model import ActionTable, ServiceExperiment, ServiceTable
+from chaosctl.services.experiment.model import (
+    ActionTable,
+    ReleaseTable,
+    RollbackTable,
+    ServiceExperiment,
+    ServiceSystem,
+    ServiceTable,
+)
 from chaosctl.support.errors import BadInput
 
 S = TypeVar("S", bound=ServiceExperiment)
@@ -27,7 +36,10 @@ def resolve_programs(experiment: S, toml_file: Path) -> S:
         name: _resolve_service(service, system.replicas().get(name, [name]), toml_file, path_text(system.path_of(name)))
         for name, service in system.services.items()
     }
-    return experiment.model_copy(update={"system": system.model_copy(update={"services": services})})
+    release = experiment.release and _resolve_release(experiment.release, system, toml_file)
+    return experiment.model_copy(
+        update={"system": system.model_copy(update={"services": services}), "release": release}
+    )
 
 
 def resolve_scenario(experiment: ApplicationExperiment, toml_file: Path) -> ApplicationExperiment:
@@ -59,9 +71,7 @@ def _resolve_service(service: ServiceTable, nodes: list[str], toml_file: Path, k
         return command
 
     def resolve_start(table: ServiceTable | ActionTable, command_key: str) -> object:
-        commands = {node: resolve(table.start_of(node), command_key) for node in nodes}
-        first = commands[nodes[0]]
-        return first if all(command == first for command in commands.values()) else commands
+        return _as_start({node: resolve(table.start_of(node), command_key) for node in nodes})
 
     if service.start:
         changes["start"] = resolve_start(service, "start")
@@ -72,3 +82,46 @@ def _resolve_service(service: ServiceTable, nodes: list[str], toml_file: Path, k
         elif action.start:
             actions[name] = action.model_copy(update={"start": resolve_start(action, f"actions.{name}.start")})
     return service.model_copy(update=changes | ({"actions": actions} if actions else {}))
+
+
+def _resolve_release(release: ReleaseTable, system: ServiceSystem, toml_file: Path) -> ReleaseTable:
+    """Return the table with the whole command and the folder of the new version. `system` is not resolved yet.
+
+    The old version's command will name its script by an absolute path, so the new version cannot inherit it later.
+    """
+    new = release.new_version(system)
+    nodes = system.replicas()[release.service_in(system)]
+    changes: dict[str, object] = {}
+
+    def resolve(command: list[str], key: str, blamed_key: str) -> list[str]:
+        with _at_line(release.place_of(blamed_key), toml_file):
+            if new.folder == "{data}":
+                return resolve_installed_command(command, toml_file, f"release.{key}")
+            command, changes["folder"] = resolve_in_folder(command, new.folder, toml_file, "release", key)
+            return command
+
+    has_folder = new.folder == "{data}" or (toml_file.parent / (new.folder or "")).is_dir()
+    blamed_key = "start" if release.start and has_folder else "folder"
+    changes["start"] = _as_start({node: resolve(new.start_of(node), "start", blamed_key) for node in nodes})
+    if release.migrate:
+        changes["migrate"] = resolve(release.migrate, "migrate", "migrate")
+    if release.rollback_migration:
+        changes["rollback"] = RollbackTable(migrate=resolve(release.rollback_migration, "rollback.migrate", "rollback"))
+    return release.model_copy(update=changes)
+
+
+@contextmanager
+def _at_line(place: str, toml_file: Path) -> Iterator[None]:
+    """Let an error about the file begin with this `file:line`, if there is one."""
+    try:
+        yield
+    except BadInput as error:
+        if not place:
+            raise
+        raise type(error)(place + str(error).removeprefix(str(toml_file))) from None
+
+
+def _as_start(command_by_node: dict[str, list[str]]) -> object:
+    """Return the value of `start`: one command if all nodes have the same."""
+    first, *others = command_by_node.values()
+    return first if all(command == first for command in others) else command_by_node

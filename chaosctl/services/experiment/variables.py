@@ -29,7 +29,7 @@ PLAIN_KEYS = (
 )
 """The keys of a service, a query, the workload and a fault that hold no secret."""
 
-COMMAND_KEYS = ("start", "scenario", "run")
+COMMAND_KEYS = ("start", "scenario", "run", "prepare", "migrate")
 SCRIPT_SUFFIXES = (".py", ".js", ".rb", ".pl", ".sh")
 
 
@@ -84,6 +84,8 @@ def _is_plain_key(table: TomlTable, path: KeyPath, key: str | int) -> bool:
             return key in PLAIN_KEYS or (key == "options" and not is_user_file(table.get("kind")))
         case ("system", "services", _, "actions", _):
             return key in ("timeout", "kill_after")
+        case ("release",):
+            return key in ("service", "folder", "migrate_timeout", "kill_after")
     return False
 
 

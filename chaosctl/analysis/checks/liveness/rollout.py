@@ -1,0 +1,106 @@
+"""The check `rolls-out`: the migrations of a release succeed, and each version starts and serves in each stage."""
+
+from chaosctl.analysis.checks.check import Check, Timing
+from chaosctl.analysis.checks.evidence import timed_evidence
+from chaosctl.analysis.facts.stages import stage_at, version_at
+from chaosctl.analysis.findings.advice import MAX_ERROR_CHARS
+from chaosctl.analysis.findings.result import CheckResult, passed, untested, violated
+from chaosctl.analysis.findings.slow_recovery import delay_by_machine, suspected_for_delay
+from chaosctl.recording.event_types.runner import (
+    Exited,
+    KeptFailing,
+    MigrationFailed,
+    Ready,
+    StageBegan,
+    VersionChanged,
+)
+from chaosctl.recording.events import events_of
+from chaosctl.recording.recording import Recording
+from chaosctl.support.errors import ADAPTER_EXIT_PREFIX
+from chaosctl.support.text import abbreviate, as_sentence
+from chaosctl.support.units import END_OF_TIME
+
+
+class RollsOut(Check):
+    """The migrations of a release succeed, and each version starts and serves in each stage.
+
+    Every run with `[release]` checks this. It fails if:
+
+    - A migration exits with a status other than 0, or outlasts `migrate_timeout`.
+    - The new version does not start, or the old one does not start again in the rollback.
+    - A ready replica keeps responding to an operation with an error, as the old version does if a migration adds a
+      required column. That needs no wait for `recovery_timeout`, unless the replicas form a cluster.
+
+    Silence, and the statuses 429, 502, 503 and 504, are left to `progress` and count as downtime.
+    """
+
+    timing = Timing.END_OF_RUN
+    needs = ()
+
+    def judge(self, recording: Recording) -> CheckResult:
+        # The first of these lets the release go on, and the others end it, so this is their order in time.
+        for find in (_find_lasting_error, _find_failed_migration, _find_failed_start):
+            if finding := find(recording):
+                return finding
+        stages = events_of(recording, StageBegan)
+        if not stages:
+            return untested("The run rolled out no release.").with_advice("Add a table [release].")
+        if not recording.complete:
+            return untested("The recording is incomplete, so this check has no result.")
+        return passed("Each version started, and none kept failing.", stages=len(stages))
+
+
+def _find_lasting_error(recording: Recording) -> CheckResult | None:
+    """Find the first stage in which a replica kept responding with errors."""
+    failures = events_of(recording, KeptFailing)
+    if not failures:
+        return None
+    failure = failures[0]
+    first = failure.operations[0]
+    version = version_at(recording, first.node, failure.time)
+    alike = [each for each in failure.operations if version_at(recording, each.node, failure.time) == version]
+    kinds = " and ".join(dict.fromkeys(each.kind for each in alike))
+    nodes = abbreviate(list(dict.fromkeys(each.node for each in alike)))
+    claim = f'The {version} version keeps failing {kinds} in the stage "{stage_at(recording, failure.time)}".'
+    error = first.error[:MAX_ERROR_CHARS]
+    evidence = timed_evidence(f"{first.kind} through {first.node} still failed", failure.time, f": {error}")
+    return violated(claim, evidence).with_detail(as_sentence(f"{nodes} responded with {error}"))
+
+
+def _find_failed_migration(recording: Recording) -> CheckResult | None:
+    for failure in events_of(recording, MigrationFailed):
+        migration = "migration of the rollback" if failure.is_rollback else "migration"
+        evidence = timed_evidence(f"the {migration} failed", failure.time)
+        return violated(as_sentence(f"The {migration} failed: {failure.why}"), evidence)
+    return None
+
+
+def _find_failed_start(recording: Recording) -> CheckResult | None:
+    """Find a version that has only exited at a node, and never became ready there."""
+    for change in events_of(recording, VersionChanged):
+        exits = _exits_before_ready(recording, change)
+        if not exits:
+            continue
+        first = exits[0]
+        problem = "does not start" if change.version == "new" else "does not start again"
+        outcome = "was still not ready" if first.has_timed_out else f"exited with status {first.status}"
+        quote = f": {first.error.removeprefix(ADAPTER_EXIT_PREFIX)!r}" if first.error else ""
+        claim = f"The {change.version} version {problem}: {first.node} {outcome}{quote}."
+        if first.has_timed_out and (delay := delay_by_machine(recording, (change.time, first.time))):
+            return suspected_for_delay(untested(claim), delay)
+        return violated(claim, timed_evidence(f"{first.node} {outcome}", first.time))
+    return None
+
+
+def _exits_before_ready(recording: Recording, change: VersionChanged) -> list[Exited]:
+    """Return the failed starts after a change of version, or none if the node became ready before its next change."""
+    changes = [each for each in events_of(recording, VersionChanged) if each.node == change.node]
+    end_ns = next((each.time for each in changes if each.time > change.time), END_OF_TIME)
+
+    def follows(event: Ready | Exited) -> bool:
+        return event.node == change.node and change.time <= event.time <= end_ns
+
+    if any(map(follows, events_of(recording, Ready))):
+        return []
+    exits = filter(follows, events_of(recording, Exited))
+    return [event for event in exits if event.was_starting and not event.expected and event.bug is None]

@@ -1,0 +1,191 @@
+"""Runs the stages of a release (`experiment/release_plan.py`), while the workload goes on.
+
+Each stage has three parts:
+
+1. **Change.** Its actions run one after the other. A replica gets SIGTERM with requests in flight, and must serve again
+   before the next one stops.
+2. **Load.** Every replica gets a fixed number of writes beside the steady load, so both versions write at any rate.
+3. **Recovery.** The data is read back, every replica must serve again, and a checkpoint follows.
+
+All stages run whatever the checks find, because a rollback may repair a failure or add another. The release ends early
+only where a deployment would: at a migration that fails, and at a version that does not start or stay up.
+"""
+
+from http import HTTPStatus
+
+from chaosctl.faults.node_faults import Operator
+from chaosctl.faults.schedule import Schedule
+from chaosctl.recording.event_types.runner import KeptFailing, NotTried, StageBegan, StepEnded, UnavailableOperation
+from chaosctl.runner.recovery import MIN_LOOP_EXITS, Recovery
+from chaosctl.runner.subjects.deployment import Parts
+from chaosctl.services.deployment.actions import ServiceAdministrator
+from chaosctl.services.deployment.checkpoints import Checkpoints
+from chaosctl.services.deployment.leaders import Leaders
+from chaosctl.services.deployment.majority import Majority
+from chaosctl.services.deployment.step_failover import FailoverWait
+from chaosctl.services.deployment.step_faults import StepFaults
+from chaosctl.services.deployment.step_load import StepLoad
+from chaosctl.services.experiment.connections import has_peers
+from chaosctl.services.experiment.model import ServiceExperiment
+from chaosctl.services.experiment.release_plan import ROLLBACK, UPGRADE, PlannedStage, planned_stages
+from chaosctl.services.experiment.step import FaultStep
+from chaosctl.support.units import NS_PER_S, to_ns
+
+PROBING_NS = 2 * NS_PER_S
+"""How long one attempt at a recovery lasts. An error that outlasts two of them is the version's answer."""
+
+TEMPORARY_STATUSES = (
+    HTTPStatus.TOO_MANY_REQUESTS,
+    HTTPStatus.BAD_GATEWAY,
+    HTTPStatus.SERVICE_UNAVAILABLE,
+    HTTPStatus.GATEWAY_TIMEOUT,
+)
+"""These say that a later attempt may succeed, so they get the whole `recovery_timeout`, as silence does."""
+
+
+class Stages:
+    """The `Driver` of an experiment with `[release]`."""
+
+    def __init__(
+        self,
+        parts: Parts[ServiceExperiment],
+        schedule: Schedule,
+        recovery: Recovery,
+        administrator: ServiceAdministrator,
+        leaders: Leaders,
+        majority: Majority,
+    ) -> None:
+        experiment, release = parts.experiment, parts.experiment.release
+        assert release is not None, "only a release has stages"
+        self._stages = planned_stages(release, experiment.system)
+        self._stage_ns = to_ns(experiment.duration) // len(self._stages)
+        self._is_cluster = has_peers(experiment.system, release.service_in(experiment.system))
+        self._members = parts.members
+        self._journal = parts.journal
+        self._clock = parts.clock
+        self._recovery = recovery
+        self._administrator = administrator
+        self._load = StepLoad(parts, recovery.random)
+        failover = FailoverWait(parts, knows_leader=leaders.are_tested)
+        self._faults = StepFaults(parts, schedule, self._load, leaders, majority, failover)
+        self._checkpoints = Checkpoints(parts, recovery.random)
+        self._due_faults = [fault for stage in self._stages for fault in stage.faults]
+        self._step_name = ""
+        self._step_number = 0
+        self._has_kept_failing = False
+        """Whether an operation has kept failing. The run has then failed, so no later stage waits for long."""
+        self._is_failing = False
+        """Whether the last recovery has ended so."""
+
+    async def run(self) -> None:
+        """Run all stages, and record the actions that an early end has left."""
+        for number, stage in enumerate(self._stages, 1):
+            self._journal.activity.begin_step(number, len(self._stages), stage.name)
+            if why_over := await self._run_stage(stage):
+                for fault in self._due_faults:
+                    self._journal.event(NotTried, fault=fault.name or "", why=why_over)
+                break
+        if self._is_failing:  # No further change comes that could repair it.
+            self._recovery.has_timed_out = True
+
+    async def _run_stage(self, stage: PlannedStage) -> str | None:
+        """Return the reason why no further stage can run, or None if the release can go on."""
+        began_ns = self._clock.now_ns()
+        self._journal.event(StageBegan, stage=stage.name, new_nodes=tuple(stage.new_nodes))
+        for fault in stage.faults:
+            if why_over := await self._act(fault):
+                return why_over
+            if fault is not stage.faults[-1]:
+                await self._recover()
+        await self._send_load(stage)
+        if stage.faults:
+            await self._recover()
+        else:
+            await self._load.warm_up()
+        await self._checkpoints.after_step(self._step_name, self._step_number, began_ns)
+        return "a node had exited" if self._members.has_lost_node else None
+
+    # The change.
+
+    async def _act(self, fault: Operator) -> str | None:
+        """Do one action. Return the reason why it ends the release, or None."""
+        self._due_faults.remove(fault)
+        self._step_name = fault.name or ""
+        self._step_number += 1
+        node = str(fault.target)
+        if not self._administrator.is_upgrade(fault.command, node):
+            await self._faults.run(FaultStep(fault), is_repetition=False)
+            return "the migration had failed" if self._administrator.has_migration_failed else None
+
+        await self._load.write_around_graceful_shutdown([node])
+        earlier_exit_count = self._members.by_name[node].own_exit_count
+        await self._faults.run(FaultStep(fault), is_repetition=False)
+        if await self._has_started(node, earlier_exit_count):
+            return None
+        await self._restore(node, ROLLBACK if fault.command == UPGRADE else UPGRADE)
+        return f"{node} had not started"
+
+    async def _has_started(self, node: str, earlier_exit_count: int) -> bool:
+        """Wait until a node is ready or has failed to start. With `on_exit = "restart"`, it gets a few attempts."""
+        member = self._members.by_name[node]
+
+        def may_still_start() -> bool:
+            is_crash_loop = member.own_exit_count >= earlier_exit_count + MIN_LOOP_EXITS
+            is_trying = member.is_about_to_restart or (member.state == "starting" and member.can_become_ready)
+            return is_trying and not is_crash_loop
+
+        self._journal.activity.wait_for(f"{node} to start")
+        await self._clock.wait_while(may_still_start, timeout_ns=self._members.init_timeout_ns)
+        return member.state == "up"
+
+    async def _restore(self, node: str, action: str) -> None:
+        """Put the version back that ran before, so that the final reads can still check the data."""
+        self._members.kill(node)
+        self._administrator.choose_version(action, node)
+        self._members.restart(node)
+        await self._has_started(node, self._members.by_name[node].own_exit_count)
+
+    # The load.
+
+    async def _send_load(self, stage: PlannedStage) -> None:
+        end_ns = self._clock.now_ns() + self._stage_ns
+        self._journal.activity.wait_for("the load of this stage")
+        if stage.name in ("old", "mixed"):  # Each replica then meets what another has just written or cached.
+            await self._checkpoints.send_opening()
+        await self._load.write_at_every_node()
+        await self._clock.sleep_until(end_ns)
+
+    # The recovery.
+
+    async def _recover(self) -> None:
+        recovery = self._recovery
+        self._journal.activity.wait_for(recovery.describe_missing, recovery.timeout_ns)
+        self._is_failing = False
+        has_recovered = await recovery.after_fault(self._wait_until_served) and not self._is_failing
+        self._journal.event(StepEnded, fault=self._step_name, has_recovered=has_recovered, number=self._step_number)
+
+    async def _wait_until_served(self, timeout_ns: int) -> list[UnavailableOperation]:
+        """A `Wait` that ends early if a ready replica keeps responding with errors, and records those itself.
+
+        The nodes of a cluster may respond so for as long as they elect a leader, so they get the whole timeout.
+        """
+        since_ns = self._clock.now_ns()
+        earlier: set[tuple[str, str]] = set()
+        while True:
+            failures = await self._recovery.wait_under_load(min(timeout_ns, PROBING_NS))
+            is_overdue = self._clock.now_ns() >= since_ns + timeout_ns
+            errors = [failure for failure in failures if _is_error_response(failure)]
+            lasting = [error for error in errors if (error.node, error.kind) in earlier or self._has_kept_failing]
+            if lasting and (is_overdue or self._has_kept_failing or not self._is_cluster):
+                self._journal.event(KeptFailing, since_ns=since_ns, operations=lasting)
+                self._has_kept_failing = self._is_failing = True
+                return []
+            if is_overdue or not failures:
+                return failures
+            earlier = {(error.node, error.kind) for error in errors}
+
+
+def _is_error_response(failure: UnavailableOperation) -> bool:
+    """Return whether a node that must serve an operation has responded to it with an error that promises no change."""
+    has_responded = failure.status != 0 or failure.symptom == "refuses"
+    return failure.is_required and has_responded and failure.status not in TEMPORARY_STATUSES
