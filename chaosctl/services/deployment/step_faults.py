@@ -9,7 +9,7 @@ the other nodes have reacted. We steer them through three methods of `Schedule`:
 """
 
 from chaosctl.experiment.fault_table import FaultTable
-from chaosctl.faults.link_faults import Delay
+from chaosctl.faults.link_faults import Delay, Reset
 from chaosctl.faults.node_faults import Crash, Disk, Operator, Pause
 from chaosctl.faults.partition import Partition
 from chaosctl.faults.plan import PlannedFault
@@ -52,6 +52,7 @@ class StepFaults:
         self._journal = parts.journal
         self._clock = parts.clock
         self._recovery_timeout_ns = parts.recovery_timeout_ns
+        self._is_quick_plan = parts.experiment.plan == "quick"
         self._schedule = schedule
         self._load = load
         self._leaders = leaders
@@ -93,6 +94,8 @@ class StepFaults:
             await self._run_until_leaders_react(fault)
         elif awaits_failover or self._awaits_majority(fault):
             await self._run_until_others_serve(fault)
+        elif self._is_quick_plan and isinstance(fault, Reset):
+            await self._run_until_writes_are_sent(fault)
         else:
             await self._run_until_it_ends_itself(fault)
 
@@ -113,6 +116,13 @@ class StepFaults:
         await self._load.write_and_read_across(fault)
         await self._wait_until_it_may_end(fault, elapsed_ns=self._clock.now_ns() - start_ns)
         await self._load.release_during(fault)
+        self._schedule.end(planned)
+
+    async def _run_until_writes_are_sent(self, reset: Reset) -> None:
+        earliest_end_ns = self._clock.now_ns() + length_ns_of(reset)
+        planned = self._apply_without_end(reset)
+        await self._load.write_over_flaky_links()
+        await self._clock.sleep_until(earliest_end_ns)
         self._schedule.end(planned)
 
     async def _run_until_it_ends_itself(self, fault: FaultTable) -> None:

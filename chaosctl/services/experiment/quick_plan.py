@@ -40,7 +40,7 @@ from chaosctl.services.experiment.skipped_steps import CRASH_ALL_STEP, left_out_
 from chaosctl.services.experiment.timetable import PlannedStep, Timetable, fit_steps
 
 FLAKY_S = 2.0
-"""How long a link stays flaky. Clients make up for the short time with extra writes (`deployment/step_load.py`)."""
+"""The least time for which links stay flaky. The step goes on until its writes are sent (`deployment/step_load.py`)."""
 
 SHORT_OUTAGE_S = 8.0
 """How long the servers stay down. It outlasts clients that retry for 5 or 6 s. The default plan tests those of 10 s."""
