@@ -43,10 +43,22 @@ def plan_file(service: Service) -> str:
     return _file(service, "")
 
 
+def release_file(service: Service, *migration: str, new_words: tuple[str, ...] = ()) -> str:
+    """Return a file whose new version has further words, and whose migration has these arguments (shop/migrate.py)."""
+    release = f"[release]\nstart = {json.dumps([*_start(service), *new_words])}\n"
+    if migration:
+        command = [sys.executable, "-m", "tests.services.generated.shop.migrate", "{data}", *migration]
+        release += f"migrate = {json.dumps(command)}\n"
+    return _file(service, "") + release
+
+
+def _start(service: Service) -> list[str]:
+    return [sys.executable, "-m", "tests.services.generated.shop.server", "{port:80}", "{data}", *service.words]
+
+
 def _file(service: Service, fault_keys: str) -> str:
     bug = BUGS.get(service.bug)
     thresholds = [bug.threshold] if bug and bug.threshold else []
-    start = [sys.executable, "-m", "tests.services.generated.shop.server", "{port:80}", "{data}", *service.words]
     return f"""
 name = "shop"
 {fault_keys}
@@ -56,7 +68,7 @@ expect.thresholds = {json.dumps(thresholds)}
 system.nodes = {service.replicas}
 
 [system.service]
-start = {json.dumps(start)}
+start = {json.dumps(_start(service))}
 folder = {json.dumps(str(CHECKOUT))}
 ready = "http://{{listen:80}}/health"
 {_login(service)}

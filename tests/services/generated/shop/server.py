@@ -2,6 +2,7 @@
 
 import gzip
 import json
+import sqlite3
 import sys
 import zlib
 from http import HTTPStatus
@@ -44,7 +45,7 @@ class Server(ThreadingHTTPServer):
         try:
             with self.store.transaction():
                 return self.proxy.serve(request)
-        except ValueError as error:
+        except (ValueError, sqlite3.DatabaseError) as error:
             return error_response(self.service.errors, request, HTTPStatus.INTERNAL_SERVER_ERROR, str(error))
 
 
