@@ -72,6 +72,8 @@ class Health:
         """Set from outside while probes are sent. Their failures and refusals then undo no earlier answer."""
         self.last_fault_ns: int | None = None
         """When a fault last began or ended."""
+        self.excused_nodes: set[str] = set()
+        """Set from outside: nodes whose errors have failed a check. They need not serve until the next fault."""
         self._workload = workload
         self._exhaustible = set(workload.exhaustible)
         self._serving = serving
@@ -87,6 +89,7 @@ class Health:
     def saw_fault(self, time_ns: int) -> None:
         """Note that a fault began or ended: earlier answers no longer show that the system serves."""
         self.last_fault_ns = time_ns
+        self.excused_nodes.clear()
         for successes in self._successes.values():
             successes.has_succeeded_since_fault = False
         for state in self.routes.values():
@@ -184,7 +187,7 @@ class Health:
         declares which nodes serve promises every kind, except those that fail with "not-supported". Unless every node
         must serve, a follower may leave the operation to its leader.
         """
-        if self._is_removed(route.node) or self._is_damaged(route.node):
+        if self._is_removed(route.node) or self._is_damaged(route.node) or route.node in self.excused_nodes:
             return False
         is_promised = self._serving != MustServe.AS_BEFORE and self.routes[route].error_name != "not-supported"
         if is_promised and self._serving == MustServe.EVERY_NODE:

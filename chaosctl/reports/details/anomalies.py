@@ -18,7 +18,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from chaosctl.analysis.checks import DURABILITY, describe_check
+from chaosctl.analysis.checks import DURABILITY, STAYS_READABLE, describe_check
 from chaosctl.analysis.checks.consistency.durability import Durability
 from chaosctl.analysis.facts.resurrections import resurrections_of
 from chaosctl.analysis.facts.visibility import visibility_of
@@ -117,6 +117,8 @@ def ruled_out_anomalies(run: StoredRun) -> list[str]:
     The anomalies that the workload is about come first, then the counts that are 0, and then the anomalies of other
     checks.
     """
+    if STAYS_READABLE in failed_checks(run):  # Nobody knows what the unreadable records hold.
+        return []
     checks = list(run.verdict.checks.values()) if run.verdict else []
     not_ruled_out = {check.anomaly.text for check in checks if check.anomaly and check.result is not Verdict.PASS}
     main: list[str] = []

@@ -14,8 +14,9 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
-from chaosctl.analysis.checks import DURABILITY
+from chaosctl.analysis.checks import DURABILITY, STAYS_READABLE
 from chaosctl.analysis.checks.consensus.stale_leaders import Fencing
+from chaosctl.analysis.checks.data_types.readable_records import describe_first_error
 from chaosctl.analysis.facts.phases import FaultPeriod
 from chaosctl.analysis.facts.visibility import visibility_of
 from chaosctl.analysis.findings.blame import blame_of
@@ -26,7 +27,14 @@ from chaosctl.analysis.verdict.checking import skipped_checks
 from chaosctl.faults.fault import Fault
 from chaosctl.faults.node_faults import Crash
 from chaosctl.recording.files.stored_run import StoredRun
-from chaosctl.recording.files.verdict_document import Damage, Rank, ThresholdResult, Verdict, VerdictDocument
+from chaosctl.recording.files.verdict_document import (
+    CheckResult,
+    Damage,
+    Rank,
+    ThresholdResult,
+    Verdict,
+    VerdictDocument,
+)
 from chaosctl.recording.recording import Recording
 from chaosctl.reports.details.anomalies import (
     failed_checks,
@@ -75,6 +83,8 @@ def answer_of(run: StoredRun, *, names_all_damage: bool = False) -> str:
             others = [clause for clause in others if clause == _exit_clause(run)]
         further_damage = _further_damage_clause(run) if names_all_damage else ""
         clauses = [failure, *origin_clauses(run), further_damage, *others]
+        if _main_unreadable(run):
+            clauses = [failure, as_clause(describe_first_error(run.recording)), further_damage, _exit_clause(run)]
     else:
         clauses = [data_clause(run), clients_clause(run)]
     return printable(" ".join(_sentence(run.recording, clause) for clause in clauses if clause))
@@ -89,6 +99,12 @@ def _clauses_of_failure(run: StoredRun) -> list[str]:
     if main_anomaly(run) or _first_failed(run, is_about_data=True):
         return [data_clause(run), _exit_clause(run) or clients_clause(run)]
     return [_exit_clause(run) or _first_failed(run, is_about_data=False), data_clause(run)]
+
+
+def _main_unreadable(run: StoredRun) -> CheckResult | None:
+    """Return the finding of unreadable records if it is the gravest damage. Its claim names the versions."""
+    anomaly = main_anomaly(run)
+    return failed_checks(run)[STAYS_READABLE] if anomaly and anomaly.check == STAYS_READABLE else None
 
 
 def _further_damage_clause(run: StoredRun) -> str:
@@ -164,6 +180,8 @@ def data_clause(run: StoredRun) -> str:
 
     It is "" if they have found nothing, but are undecided.
     """
+    if unreadable := _main_unreadable(run):
+        return as_clause(unreadable.claim)
     anomaly = main_anomaly(run)
     if anomaly and anomaly.damage and anomaly.counted_as == "unreplicated-writes":
         return f"{_damage_clause(anomaly.damage)}, although present on {visibility_of(run.recording).holders}"

@@ -318,6 +318,11 @@ class Records(Workload):
         names, self._unread = self._unread, {}
         return [replace(self.read(name), node=node) for name in names for node in self.nodes]
 
+    def take_all_names(self) -> list[int]:
+        """Return all records, also the deleted ones, to a caller that reads them in place of the next `read_back`."""
+        self._unread.clear()
+        return [record.name for record in self._records]
+
     def final(self) -> list[Invocation]:
         reads = [self.read(record.name) for record in self._records]
         if "list" in self.options.sends:

@@ -5,14 +5,15 @@ Each stage has three parts:
 1. **Change.** Its actions run one after the other. A replica gets SIGTERM with requests in flight, and must serve again
    before the next one stops.
 2. **Load.** Every replica gets a fixed number of writes beside the steady load, so both versions write at any rate.
-3. **Recovery.** The data is read back, every replica must serve again, and a checkpoint follows.
+3. **Recovery.** Every record is read at every replica, every replica must serve again, and a checkpoint follows.
 
 All stages run whatever the checks find, because a rollback may repair a failure or add another. The release ends early
 only where a deployment would: at a migration that fails, and at a version that does not start or stay up.
 """
 
-from http import HTTPStatus
+from functools import partial
 
+from chaosctl.analysis.facts.error_responses import TEMPORARY_STATUSES
 from chaosctl.faults.node_faults import Operator
 from chaosctl.faults.schedule import Schedule
 from chaosctl.recording.event_types.runner import KeptFailing, NotTried, StageBegan, StepEnded, UnavailableOperation
@@ -22,6 +23,7 @@ from chaosctl.services.deployment.actions import ServiceAdministrator
 from chaosctl.services.deployment.checkpoints import Checkpoints
 from chaosctl.services.deployment.leaders import Leaders
 from chaosctl.services.deployment.majority import Majority
+from chaosctl.services.deployment.record_sweep import after_reading_all, read_all_records
 from chaosctl.services.deployment.step_failover import FailoverWait
 from chaosctl.services.deployment.step_faults import StepFaults
 from chaosctl.services.deployment.step_load import StepLoad
@@ -33,14 +35,6 @@ from chaosctl.support.units import NS_PER_S, to_ns
 
 PROBING_NS = 2 * NS_PER_S
 """How long one attempt at a recovery lasts. An error that outlasts two of them is the version's answer."""
-
-TEMPORARY_STATUSES = (
-    HTTPStatus.TOO_MANY_REQUESTS,
-    HTTPStatus.BAD_GATEWAY,
-    HTTPStatus.SERVICE_UNAVAILABLE,
-    HTTPStatus.GATEWAY_TIMEOUT,
-)
-"""These say that a later attempt may succeed, so they get the whole `recovery_timeout`, as silence does."""
 
 
 class Stages:
@@ -69,6 +63,8 @@ class Stages:
         failover = FailoverWait(parts, knows_leader=leaders.are_tested)
         self._faults = StepFaults(parts, schedule, self._load, leaders, majority, failover)
         self._checkpoints = Checkpoints(parts, recovery.random)
+        self._read_all_and_wait = after_reading_all(parts, recovery, self._wait_until_served)
+        self._read_all = partial(read_all_records, parts, recovery)
         self._due_faults = [fault for stage in self._stages for fault in stage.faults]
         self._step_name = ""
         self._step_number = 0
@@ -102,6 +98,7 @@ class Stages:
             await self._recover()
         else:
             await self._load.warm_up()
+            await self._read_all(self._recovery.timeout_ns)
         await self._checkpoints.after_step(self._step_name, self._step_number, began_ns)
         return "a node had exited" if self._members.has_lost_node else None
 
@@ -161,7 +158,7 @@ class Stages:
         recovery = self._recovery
         self._journal.activity.wait_for(recovery.describe_missing, recovery.timeout_ns)
         self._is_failing = False
-        has_recovered = await recovery.after_fault(self._wait_until_served) and not self._is_failing
+        has_recovered = await recovery.after_fault(self._read_all_and_wait) and not self._is_failing
         self._journal.event(StepEnded, fault=self._step_name, has_recovered=has_recovered, number=self._step_number)
 
     async def _wait_until_served(self, timeout_ns: int) -> list[UnavailableOperation]:

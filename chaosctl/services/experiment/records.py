@@ -1,5 +1,6 @@
 """What follows for the workload `records` from the operations of a service: its options, and its checks."""
 
+import re
 from collections.abc import Collection, Mapping
 from typing import Any
 
@@ -25,6 +26,13 @@ def derived_options(operations: Mapping[str, OperationTable], promises: Collecti
         # A node of an eventually consistent service may rightly accept an update before it hears of the delete.
         "races_deletes": refuses_deleted and "delete" in operations and "eventual" not in promises,
     }
+
+
+def records_name(operations: Mapping[str, OperationTable]) -> str:
+    """Return the word before `{key}` in the path of the read if it looks like a plural, as "orders" does."""
+    paths = operations["read"].path_by_method().values() if "read" in operations else []
+    found = re.search(r"/([a-z]+s)/\{key\}", " ".join(paths))
+    return found[1] if found else RECORDS
 
 
 def retried_puts(operations: Mapping[str, OperationTable]) -> tuple[str, ...]:

@@ -1,0 +1,118 @@
+"""Reads every record at every replica after a change of version, as the first part of the wait for a recovery.
+
+Reads that fail are repeated until they succeed, or until they prove that their node cannot read a record
+(`analysis/facts/unreadable_records.py`). The run has then failed, and only another version can repair that node. So no
+recovery waits for it until the next fault, and the later steps still run.
+"""
+
+from collections.abc import Collection
+from itertools import chain
+
+from chaosctl.analysis.facts.error_responses import is_error
+from chaosctl.analysis.facts.unreadable_records import (
+    MIN_ERRORS,
+    MIN_ERRORS_AFTER_PROOF,
+    MIN_STREAK_NS,
+    unreadable_records,
+)
+from chaosctl.recording.event_types.runner import UnavailableOperation
+from chaosctl.recording.records import Operation
+from chaosctl.runner.prober import MAX_PAUSE_NS, PARALLEL_PROBES
+from chaosctl.runner.read_back import ReadBack
+from chaosctl.runner.recovery import Recovery, Wait
+from chaosctl.runner.subjects.deployment import Parts
+from chaosctl.runner.workloads.records import Records
+from chaosctl.runner.workloads.workload import Invocation
+from chaosctl.services.experiment.model import ServiceExperiment
+from chaosctl.support.grouping import grouped
+
+RecordAtNode = tuple[int, str]
+
+
+def after_reading_all(parts: Parts[ServiceExperiment], recovery: Recovery, wait: Wait) -> Wait:
+    """Return a `Wait` that reads every record before it calls `wait`. A stall of the reads counts for both."""
+
+    async def read_and_wait(timeout_ns: int) -> list[UnavailableOperation]:
+        await parts.clock.wait_while(parts.members.is_any_starting, timeout_ns=parts.members.init_timeout_ns)
+        start_ns = parts.clock.now_ns()
+        stalled_ns = await read_all_records(parts, recovery, timeout_ns)
+        recovery.own_wait_ns += parts.clock.now_ns() - start_ns - stalled_ns
+        return await wait(max(0, timeout_ns - stalled_ns))
+
+    return read_and_wait
+
+
+async def read_all_records(parts: Parts[ServiceExperiment], recovery: Recovery, timeout_ns: int) -> int:
+    """Read the records, if there are any. Give up after a stall of half the timeout, and return its length, or 0."""
+    if not isinstance(parts.workload, Records):
+        return 0
+    return await _Sweep(parts, recovery, parts.workload).run(patience_ns=timeout_ns // 2)
+
+
+class _Sweep:
+    """One reading of all records."""
+
+    def __init__(self, parts: Parts[ServiceExperiment], recovery: Recovery, workload: Records) -> None:
+        self._parts = parts
+        self._clock = parts.clock
+        self._health = recovery.health
+        self._workload = workload
+        self._start_ns = self._progress_ns = parts.clock.now_ns()
+        nodes = [node for node in workload.nodes if parts.members.is_live(node)]
+        self._error_counts = {(name, node): 0 for name in workload.take_all_names() for node in nodes}
+        """The reads that have yet to succeed."""
+        self._served: dict[str, int] = {}
+        """For each node, the last record that it has served."""
+
+    async def run(self, patience_ns: int) -> int:
+        """Read until nothing is left, or nothing new has come for a while. Return how long that while was."""
+        self._parts.clients.on_outcome.append(self._saw_outcome)
+        try:
+            while self._error_counts and not self._parts.members.has_lost_node:
+                if self._clock.now_ns() >= self._progress_ns + patience_ns:
+                    return self._clock.now_ns() - self._progress_ns
+                await self._read_round(deadline_ns=self._progress_ns + patience_ns)
+        finally:
+            self._parts.clients.on_outcome.remove(self._saw_outcome)
+        return 0
+
+    async def _read_round(self, deadline_ns: int) -> None:
+        """Read each record that has not failed twice, and then a few of the others, so that errors cost little time."""
+        if fresh := [read for read, count in self._error_counts.items() if count < MIN_ERRORS_AFTER_PROOF]:
+            await self._send(fresh, deadline_ns)
+        if not self._error_counts:
+            return
+        await self._clock.sleep(MAX_PAUSE_NS)
+        by_node = grouped(self._error_counts, lambda read: read[1])
+        sample = list(chain.from_iterable(reads[:PARALLEL_PROBES] for reads in by_node.values()))
+        # A success between the errors shows that the node is available.
+        await self._send([(name, node) for node, name in self._served.items() if node in by_node], deadline_ns)
+        await self._send(sample, deadline_ns)
+        if any(read not in self._error_counts for read in sample):  # The errors may be over.
+            await self._send(list(self._error_counts), deadline_ns)
+        self._excuse_proven_nodes()
+
+    async def _send(self, reads: Collection[RecordAtNode], deadline_ns: int) -> None:
+        probes = [(self._workload.read(name), node) for name, node in reads]
+        await ReadBack(self._parts.clients, self._clock, probes).run(deadline_ns)
+
+    def _saw_outcome(self, invocation: Invocation, node: str, _sent_ns: int, row: Operation) -> None:
+        if invocation.f != "read" or (read := (invocation.value[0], node)) not in self._error_counts:
+            return
+        if row.is_result or row.is_unclear:
+            del self._error_counts[read]
+            self._served[node] = invocation.value[0]
+            self._progress_ns = row.time
+        elif is_error(row):
+            self._error_counts[read] += 1
+            if self._error_counts[read] <= MIN_ERRORS_AFTER_PROOF:
+                self._progress_ns = row.time
+
+    def _excuse_proven_nodes(self) -> None:
+        now_ns = self._clock.now_ns()
+        if now_ns < self._start_ns + MIN_STREAK_NS or max(self._error_counts.values(), default=0) < MIN_ERRORS:
+            return
+        recording = self._parts.journal.recorder.recording(self._parts.describe_run(now_ns))
+        proven = {reads.node for reads in unreadable_records(recording) if reads.span[1] > now_ns}
+        self._health.excused_nodes |= proven
+        self._error_counts = {read: count for read, count in self._error_counts.items() if read[1] not in proven}

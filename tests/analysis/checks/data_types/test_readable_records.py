@@ -1,0 +1,115 @@
+"""The check `stays-readable`, on built releases in which n1 gets the new version and n2 keeps the old one."""
+
+from random import Random
+
+import pytest
+
+from tests.analysis.checks.recording_builder import RecordingBuilder
+
+OLD_RECORDS = (1, 2)
+NEW_RECORDS = (3, 4, 5)
+STAGES = """
+    @0 !n1 started; !n1 ready; !n2 started; !n2 ready; ! stage_began stage=old new_nodes=[]
+    @1000 ! stage_began stage=mixed new_nodes=["n1"]; !n1 version_changed version=new
+    @1100 !n1 exited status=0 expected=true; !n1/1 started; !n1/1 ready
+"""
+
+
+def action(run, command, from_ms, to_ms, *, is_upgrade=True):
+    row = {"kind": "operator", "name": command, "keys": {"command": command, "target": "n1"}, "targets": ["n1"]}
+    return run.fault(from_ms, to_ms, is_upgrade=is_upgrade, **row)
+
+
+def upgraded(events=STAGES, **info):
+    """Return a run in which each version has written some records, and n1 has read them all."""
+    run = action(RecordingBuilder(events, nodes=2, workload="records", **info), "upgrade", 1000, 1200)
+    for record in (*OLD_RECORDS, *NEW_RECORDS):
+        time_ms = 100 + record if record in OLD_RECORDS else 1300 + record
+        run.call("create", time_ms, time_ms + 0.5, value=[record, record], result=[record, record, f"id{record}"])
+        read(run, record, 1400 + record, node="n1")
+    return run
+
+
+def read(run, record, time_ms, outcome="ok", *, node="n2", status=0):
+    run.call("read", time_ms, time_ms + 1, outcome, node=node, status=status, value=[record, None], result=[record] * 2)
+
+
+def keep_reading(run, records, outcome="fail:crash", *, from_ms=2000, count=10, **row):
+    for number in range(count):
+        for record in records:
+            read(run, record, from_ms + 300 * number + 2 * record, outcome, **row)
+    return run
+
+
+def result_of(run):
+    return run.check("stays-readable").result
+
+
+def test_names_both_versions_and_counts_the_records_of_the_writer():
+    run = keep_reading(upgraded(), OLD_RECORDS, "ok")
+    keep_reading(run, [3], status=500)
+    keep_reading(run, [4], status=500, count=2)
+    keep_reading(run, [5], "ok")
+    finding = run.check("stays-readable")
+    assert finding.claim == "The old version cannot read 2 of 3 records that the new one wrote."
+    assert "mixed" in finding.detail
+    assert "status 500" in finding.detail
+
+
+def test_fails_if_no_record_is_readable_and_then_blames_no_writer():
+    finding = keep_reading(upgraded(), OLD_RECORDS + NEW_RECORDS, status=500).check("stays-readable")
+    assert finding.claim == "The old version cannot read 5 of 5 records."
+
+
+@pytest.mark.parametrize(("outcome", "status"), [("fail:net-timeout", 0), ("fail:crash", 504), ("fail:crash", 429)])
+def test_timeouts_and_rate_limits_are_no_errors(outcome, status):
+    run = keep_reading(upgraded(), OLD_RECORDS, "ok")
+    assert result_of(keep_reading(run, NEW_RECORDS, outcome, status=status)) == "pass"
+
+
+@pytest.mark.parametrize(
+    ("outcome", "status", "peers"),
+    [("fail:crash", 503, ()), ("fail:connection-broken", 0, ()), ("fail:crash", 500, ("n1", "n2"))],
+)
+def test_a_sign_of_unavailability_counts_only_while_other_records_are_served(outcome, status, peers):
+    run = keep_reading(upgraded(peers=peers), NEW_RECORDS, outcome, status=status)
+    assert result_of(run) == "pass"
+    assert result_of(keep_reading(run, OLD_RECORDS, "ok")) == "fail"
+
+
+def test_errors_during_a_migration_are_no_proof_but_those_after_it_are():
+    run = action(upgraded(), "migrate", 1900, 5000, is_upgrade=False)
+    assert result_of(keep_reading(run, OLD_RECORDS, status=500)) == "pass"
+    assert result_of(keep_reading(run, OLD_RECORDS, status=500, from_ms=5100)) == "fail"
+
+
+def test_a_burst_of_errors_is_no_proof():
+    run = upgraded()
+    for time_ms in range(2000, 3500, 50):
+        read(run, 1, time_ms, "fail:crash", status=500)
+    assert result_of(run) == "pass"
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_sporadic_errors_are_no_proof(seed):
+    random, run = Random(seed), upgraded()
+    for time_ms in range(2000, 8000, 100):
+        is_error = random.random() < 0.1
+        read(run, random.choice(NEW_RECORDS), time_ms, "fail:crash" if is_error else "ok", status=500 * is_error)
+    assert result_of(run) == "pass"
+
+
+def test_a_file_with_its_own_actions_gets_their_names():
+    run = action(upgraded(events=""), "rollback", 1500, 1600)
+    finding = keep_reading(run, NEW_RECORDS, node="n1", status=500).check("stays-readable")
+    claim = 'After the action "rollback", n1 cannot read 3 of 3 records that were written after "upgrade".'
+    assert finding.claim == claim
+
+
+def test_errors_after_another_fault_are_left_to_the_recovery():
+    run = upgraded(events="").fault(1500, 1600)
+    assert result_of(keep_reading(run, NEW_RECORDS, status=500)) == "pass"
+
+
+def test_is_unknown_without_a_read_after_a_change():
+    assert result_of(action(RecordingBuilder(workload="records"), "upgrade", 1000, 1200)) == "unknown"
