@@ -11,6 +11,7 @@ from chaosctl.reports.screen.commands import commands_of
 from chaosctl.reports.screen.gate import gate_of
 from chaosctl.reports.screen.notes import notes_of
 from chaosctl.reports.screen.origin import origin_clauses
+from chaosctl.reports.screen.stage_table import stage_table_of
 from chaosctl.reports.screen.steps import steps_of
 from chaosctl.reports.screen.strip import strip_of
 from chaosctl.reports.screen.table import table_of
@@ -27,13 +28,15 @@ def screen_of(run: StoredRun) -> Screen:
 
 
 def _build_screen(run: StoredRun) -> Screen:
+    stage_table = stage_table_of(run)  # It tells the course of a release, so it needs no strip.
+    has_phases = has_numbers(run) and stage_table is None
     return Screen(
         headline=headline_of(run),
         answer=answer_of(run),
         tells_origin=bool(origin_clauses(run)),
         gate=gate_of(run),
-        strip=strip_of(run) if has_numbers(run) else None,
-        table=table_of(run) if has_numbers(run) and not failed_checks(run) else None,
+        strip=strip_of(run) if has_phases else None,
+        table=table_of(run) if has_phases and not failed_checks(run) else stage_table,
         steps=steps_of(run),
         notes=notes_of(run),
         commands=commands_of(run),

@@ -10,12 +10,13 @@ does not may have missed a rare race, so we give its size, and never say that th
 """
 
 from chaosctl.analysis.facts.phases import FaultPeriod
+from chaosctl.analysis.facts.stages import stage_at
 from chaosctl.analysis.facts.steps import recorded_steps
 from chaosctl.analysis.findings.blame import describe_fault
 from chaosctl.analysis.findings.losses import active_faults
 from chaosctl.analysis.findings.onset import Onset, onset_of, step_control_of
 from chaosctl.node.file_points import describe_point
-from chaosctl.recording.event_types.runner import StepJudged
+from chaosctl.recording.event_types.runner import StageBegan, StepJudged
 from chaosctl.recording.events import events_of
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.files.verdict_document import ControlRun, Verdict
@@ -64,6 +65,8 @@ def _place(recording: Recording, onset: Onset) -> str:
     if onset.shown_ns is None:
         after = f", after {_name_faults(recording, onset.faults)}" if onset.faults else ""
         return f"at the end of the run{after}"
+    if events_of(recording, StageBegan):
+        return f'in the stage "{stage_at(recording, onset.shown_ns)}"'
     if not onset.faults:
         return "before any fault"
     is_in_step = _is_plan(recording) and not _is_after_step(recording, onset.faults, onset.shown_ns)

@@ -1,0 +1,79 @@
+"""The table of a release: what clients got in each stage.
+
+Here is one:
+
+                         old   migrated      mixed       new   mixed again   rolled back
+    errors                 0          0         14         0            31            52
+    unreadable records     0          0         23         0            81            97
+    dropped requests       -          -          0         1             0             0
+    downtime        < 0.1 s    1.9–2.1 s   < 0.2 s   < 0.1 s       < 0.1 s       < 0.1 s
+"""
+
+from collections.abc import Callable
+
+from chaosctl.analysis.facts.drains import drains_of
+from chaosctl.analysis.facts.error_responses import is_error_response
+from chaosctl.analysis.facts.unreadable_records import unreadable_records
+from chaosctl.analysis.metrics.demand import Slice
+from chaosctl.analysis.metrics.outages import outages_of, parts_within
+from chaosctl.recording.calls import workload_calls
+from chaosctl.recording.event_types.runner import StageBegan
+from chaosctl.recording.events import events_of
+from chaosctl.recording.files.stored_run import StoredRun
+from chaosctl.recording.spans import Span
+from chaosctl.reports.screen.blocks import ValueTable
+from chaosctl.reports.screen.table import NO_VALUE
+from chaosctl.reports.wording.numbers import bounds_text
+from chaosctl.reports.wording.threshold_text import limits_on
+from chaosctl.support.units import END_OF_TIME
+
+
+def stage_table_of(run: StoredRun) -> ValueTable | None:
+    """Return a column for each stage that began, or None if the run is no release."""
+    stages = events_of(run.recording, StageBegan)
+    if not stages:
+        return None
+    starts_ns = [stage.time for stage in stages]
+    spans = list(zip(starts_ns, [*starts_ns[1:], END_OF_TIME], strict=True))
+    cell_by_row: dict[str, Callable[[StoredRun, Span], str]] = {"errors": _errors}
+    if unreadable_records(run.recording):
+        cell_by_row["unreadable"] = _unreadable
+    cell_by_row |= {"dropped requests": _dropped_requests, "downtime": _downtime}
+    rows = [[name, *(cell(run, span) for span in spans)] for name, cell in cell_by_row.items()]
+    return ValueTable([stage.stage for stage in stages], rows)
+
+
+def _is_within(time_ns: int, span: Span) -> bool:
+    start_ns, end_ns = span
+    return start_ns <= time_ns < end_ns
+
+
+def _errors(run: StoredRun, span: Span) -> str:
+    """Count the error responses to the load. chaosctl repeats its own requests, so they would inflate the count."""
+    calls = [call for call in workload_calls(run.recording) if _is_within(call.ended_ns, span)]
+    return str(sum(is_error_response(call.last) for call in calls)) if calls else NO_VALUE
+
+
+def _unreadable(run: StoredRun, span: Span) -> str:
+    records = set()
+    for reads in unreadable_records(run.recording):
+        records |= {record for record, errors in reads.unreadable.items() if _is_within(errors[-1].ended_ns, span)}
+    return str(len(records))
+
+
+def _dropped_requests(run: StoredRun, span: Span) -> str:
+    """There is no value unless a SIGTERM has met a request in flight."""
+    drains = [drain for drain in drains_of(run.recording) if _is_within(drain.start_ns, span)]
+    if not any(drain.in_flight_count for drain in drains):
+        return NO_VALUE
+    return str(sum(drain.dropped_count for drain in drains))
+
+
+def _downtime(run: StoredRun, span: Span) -> str:
+    """Return the bounds of the longest outage. One that lasts into the next stage is divided between the two."""
+    estimates = parts_within(outages_of(run.recording).counted_for_slice(Slice()), [span])
+    if not estimates:
+        return NO_VALUE
+    bounds = max(each.proven_s for each in estimates), max(each.gap_s for each in estimates)
+    is_open = any(each.is_open for each in estimates)
+    return bounds_text(bounds, "s", limits_on("downtime", run.thresholds), is_open=is_open)
