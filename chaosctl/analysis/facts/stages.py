@@ -1,8 +1,11 @@
 """The stages of a release as they happened, and which version a node ran at a time."""
 
-from chaosctl.recording.event_types.runner import Stage, StageBegan, Started, Version, VersionChanged
+from chaosctl.analysis.facts.phases import fault_periods
+from chaosctl.recording.event_types.runner import LastRestart, Stage, StageBegan, Started, Version, VersionChanged
 from chaosctl.recording.events import events_of
 from chaosctl.recording.recording import Recording
+from chaosctl.recording.spans import Span
+from chaosctl.support.units import END_OF_TIME
 
 
 def stage_at(recording: Recording, time_ns: int) -> Stage:
@@ -19,3 +22,22 @@ def version_at(recording: Recording, node: str, time_ns: int) -> Version:
         if change.node == node and starts_ns and change.time <= starts_ns[-1]:
             version = change.version
     return version
+
+
+def quiet_spans(recording: Recording) -> list[Span]:
+    """Return the times without a fault in which an error can only be due to the versions that run."""
+    is_release = bool(events_of(recording, StageBegan))
+    faults = sorted(fault_periods(recording, END_OF_TIME), key=lambda fault: fault.start_ns)
+    last_ns = min((restart.time for restart in events_of(recording, LastRestart)), default=END_OF_TIME)
+    starts_ns = [*(fault.start_ns for fault in faults), last_ns]
+    spans = [(0, starts_ns[0])] if is_release else []
+
+    quiet_since_ns = 0
+    for fault, next_start_ns in zip(faults, starts_ns[1:], strict=True):
+        quiet_since_ns = max(quiet_since_ns, fault.release_ns)
+        if is_release or fault.row.is_upgrade:
+            if quiet_since_ns < next_start_ns:
+                spans.append((quiet_since_ns, next_start_ns))
+        elif not recording.info.setup.waits_for_recovery:
+            break  # The system may still be recovering from this fault after any later upgrade.
+    return spans

@@ -20,15 +20,13 @@ from typing import NamedTuple
 
 from chaosctl.analysis.facts.error_responses import TEMPORARY_STATUSES, is_error, is_error_response
 from chaosctl.analysis.facts.node_lifetimes import nodes_down_at
-from chaosctl.analysis.facts.phases import fault_periods
 from chaosctl.analysis.facts.records import RecordHistory, records_of
+from chaosctl.analysis.facts.stages import quiet_spans
 from chaosctl.recording.calls import Call
-from chaosctl.recording.event_types.runner import LastRestart, StageBegan
-from chaosctl.recording.events import events_of
 from chaosctl.recording.recording import Recording, cached_per_recording
 from chaosctl.recording.spans import Span
 from chaosctl.support.grouping import grouped
-from chaosctl.support.units import END_OF_TIME, NS_PER_S
+from chaosctl.support.units import NS_PER_S
 
 MIN_ERRORS = 6
 """Even if a tenth of all requests fail at random, only one read in a million begins so long a streak."""
@@ -61,7 +59,7 @@ def reads_after_changes(recording: Recording) -> list[NodeReads]:
     """Return the reads of each node in each quiet span, in the order of the spans."""
     reads = sorted(_completed_reads(recording), key=lambda read: read.call.last.index)
     found = []
-    for start_ns, end_ns in _quiet_spans(recording):
+    for start_ns, end_ns in quiet_spans(recording):
         in_span = [read for read in reads if start_ns <= read.call.sent_ns and read.call.ended_ns < end_ns]
         for node, at_node in grouped(in_span, lambda read: read.call.node).items():
             served = {read.record for read in at_node if read.call.has_result}
@@ -77,25 +75,6 @@ def unreadable_records(recording: Recording) -> list[NodeReads]:
 def _completed_reads(recording: Recording) -> Iterator[RecordRead]:
     for record in records_of(recording).by_name.values():
         yield from (RecordRead(record, call) for call in record.calls if call.verb == "read" and call.completed)
-
-
-def _quiet_spans(recording: Recording) -> Iterator[Span]:
-    """Yield the times without a fault in which an error can only be due to the versions that run."""
-    is_release = bool(events_of(recording, StageBegan))
-    faults = sorted(fault_periods(recording, END_OF_TIME), key=lambda fault: fault.start_ns)
-    last_ns = min((restart.time for restart in events_of(recording, LastRestart)), default=END_OF_TIME)
-    starts_ns = [*(fault.start_ns for fault in faults), last_ns]
-    if is_release:
-        yield 0, starts_ns[0]
-
-    quiet_since_ns = 0
-    for fault, next_start_ns in zip(faults, starts_ns[1:], strict=True):
-        quiet_since_ns = max(quiet_since_ns, fault.release_ns)
-        if is_release or fault.row.is_upgrade:
-            if quiet_since_ns < next_start_ns:
-                yield quiet_since_ns, next_start_ns
-        elif not recording.info.setup.waits_for_recovery:
-            return  # The system may still be recovering from this fault after any later upgrade.
 
 
 def _unreadable(recording: Recording, reads: list[RecordRead]) -> dict[RecordHistory, list[Call]]:

@@ -4,7 +4,7 @@ Here is one:
 
                          old   migrated      mixed       new   mixed again   rolled back
     errors                 0          0         14         0            31            52
-    unreadable records     0          0         23         0            81            97
+    unreadable             0          0         23         0            81            97
     dropped requests       -          -          0         1             0             0
     downtime        < 0.1 s    1.9–2.1 s   < 0.2 s   < 0.1 s       < 0.1 s       < 0.1 s
 """
@@ -13,6 +13,7 @@ from collections.abc import Callable
 
 from chaosctl.analysis.facts.drains import drains_of
 from chaosctl.analysis.facts.error_responses import is_error_response
+from chaosctl.analysis.facts.records import RecordHistory
 from chaosctl.analysis.facts.unreadable_records import unreadable_records
 from chaosctl.analysis.metrics.demand import Slice
 from chaosctl.analysis.metrics.outages import outages_of, parts_within
@@ -55,9 +56,9 @@ def _errors(run: StoredRun, span: Span) -> str:
 
 
 def _unreadable(run: StoredRun, span: Span) -> str:
-    records = set()
+    records: set[RecordHistory] = set()
     for reads in unreadable_records(run.recording):
-        records |= {record for record, errors in reads.unreadable.items() if _is_within(errors[-1].ended_ns, span)}
+        records |= {record for record, errors in reads.unreadable.items() if _is_within(errors[0].ended_ns, span)}
     return str(len(records))
 
 

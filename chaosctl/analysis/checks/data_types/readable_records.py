@@ -49,7 +49,7 @@ class StaysReadable(Check):
 def describe_first_error(recording: Recording) -> str:
     """Return the sentence that says where a violation first showed, and quotes the response."""
     errors = next(iter(unreadable_records(recording)[0].unreadable.values()))
-    error = errors[-1]
+    error = errors[0]
     place = f'In the stage "{stage_at(recording, error.ended_ns)}", ' if _is_release(recording) else ""
     return as_sentence(f"{place}{error.node} kept failing: {shorten(error.last.error_description, MAX_ERROR_CHARS)}")
 

@@ -1,7 +1,8 @@
 """The check `rolls-out`: the migrations of a release succeed, and each version starts and serves in each stage."""
 
 from chaosctl.analysis.checks.check import Check, Timing
-from chaosctl.analysis.checks.evidence import timed_evidence
+from chaosctl.analysis.checks.evidence import operation_evidence, timed_evidence
+from chaosctl.analysis.checks.liveness.failing_writes import failing_writes
 from chaosctl.analysis.facts.stages import stage_at, version_at
 from chaosctl.analysis.findings.advice import MAX_ERROR_CHARS
 from chaosctl.analysis.findings.result import CheckResult, passed, untested, violated
@@ -30,6 +31,8 @@ class RollsOut(Check):
     - The new version does not start, or the old one does not start again in the rollback.
     - A ready replica keeps responding to an operation with an error, as the old version does if a migration adds a
       required column. That needs no wait for `recovery_timeout`, unless the replicas form a cluster.
+    - Between two changes, a version responds to far more writes of one kind with a server error than in the first
+      stage. The limit is twice that ratio plus 5 %, and chance must not explain the excess.
 
     Silence, and the statuses 429, 502, 503 and 504, are left to `progress` and count as downtime.
     """
@@ -38,8 +41,8 @@ class RollsOut(Check):
     needs = ()
 
     def judge(self, recording: Recording) -> CheckResult:
-        # The first of these lets the release go on, and the others end it, so this is their order in time.
-        for find in (_find_lasting_error, _find_failed_migration, _find_failed_start):
+        # The first two of these let the release go on, and the others end it, so this is their order in time.
+        for find in (_find_failing_writes, _find_lasting_error, _find_failed_migration, _find_failed_start):
             if finding := find(recording):
                 return finding
         stages = events_of(recording, StageBegan)
@@ -48,6 +51,19 @@ class RollsOut(Check):
         if not recording.complete:
             return untested("The recording is incomplete, so this check has no result.")
         return passed("Each version started, and none kept failing.", stages=len(stages))
+
+
+def _find_failing_writes(recording: Recording) -> CheckResult | None:
+    """Find the first stage in which a part of the writes failed, unless a replica had kept failing by then."""
+    failing = next(failing_writes(recording), None)
+    if failing is None or any(event.time < failing.span[1] for event in events_of(recording, KeptFailing)):
+        return None
+    first = failing.errors[0]
+    amount = f"{len(failing.errors)} of {failing.count} {first.kind} requests"
+    claim = f'The {failing.version} version failed {amount} in the stage "{stage_at(recording, first.ended_ns)}".'
+    error = first.last.error_description[:MAX_ERROR_CHARS]
+    evidence = operation_evidence(first.last, f"{first.kind} through {first.node} failed with {first.last.error_label}")
+    return violated(claim, evidence).with_detail(as_sentence(f"{first.node} responded with {error}"))
 
 
 def _find_lasting_error(recording: Recording) -> CheckResult | None:
