@@ -198,7 +198,7 @@ def test_operations_that_fit_no_model_get_a_suggestion(check, operation, message
     ("rows", "options", "code"),
     [
         (["0 write 1", "1 read null = 1"], [], PASS),
-        (["0 write 1", "1 read null = 1.0"], [], FAIL),  # Values are equal only if their types are.
+        (["0 write 1", "1 read null = 1.0"], [], PASS),  # JSON has one type of number.
         (["0 write 1", "1 read null = true"], [], FAIL),
         (["0 write 1", '1 read null = "1"'], [], FAIL),
         (["0 write true", "1 read null = true"], [], PASS),

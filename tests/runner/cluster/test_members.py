@@ -11,9 +11,8 @@ from chaosctl.support.units import NS_PER_S
 
 
 def test_a_death_is_recorded_before_a_pending_restart(monkeypatch):
-    monkeypatch.setattr(
-        "chaosctl.runner.cluster.members.NodeStderr", lambda *_: Mock(refusal="", user_error="", explain=str)
-    )
+    stderr = Mock(refusal="", user_error="", explain=str, excerpt=Mock(error_of_service=""))
+    monkeypatch.setattr("chaosctl.runner.cluster.members.NodeStderr", lambda *_: stderr)
     runtime = Mock(slowdown=1, now_ns=lambda: 0, kept_waiting_ns=lambda _: 0, unread_line_count=lambda _: 0)
     journal = Mock(runtime=runtime, zero_ns=0, now_ns=lambda: 0)
     members = Members(("n1",), Mock(restarts_after_exit=True, start_timeout_ns=0), (None, None), journal)

@@ -91,8 +91,8 @@ class Handler(BaseHTTPRequestHandler):
             self.close_connection = True
             return
         self.send_response(status)
-        if status in (HTTPStatus.FOUND, HTTPStatus.TEMPORARY_REDIRECT):
-            self.send_header("Location", "/moved" + self.path.removeprefix("/moved"))
+        if status in (HTTPStatus.FOUND, HTTPStatus.TEMPORARY_REDIRECT) and "Location" not in service.headers:
+            self.send_header("Location", f"/moved{self.path}")
         for name, value in ({"Content-Length": len(body)} | service.headers).items():
             self.send_header(name, value)
         self.end_headers()

@@ -6,7 +6,15 @@ import pytest
 
 from chaosctl.node.messages import MAY_MOVE, RETRY_AFTER
 from chaosctl.support.units import NS_PER_S
-from tests.services.adapter.http.fake_http import HANG_UP, Handler, RawHandler, create_driver, reply_of, serve
+from tests.services.adapter.http.fake_http import (
+    HANG_UP,
+    Handler,
+    RawHandler,
+    create_driver,
+    records_driver,
+    reply_of,
+    serve,
+)
 
 READ = {"type": "read", "key": 1}
 NOON = "Fri, 31 Dec 1999 12:00:00 GMT"
@@ -77,5 +85,5 @@ def test_a_list_goes_on_at_the_page_that_got_a_429(monkeypatch):
     monkeypatch.setattr("chaosctl.services.adapter.http.retry_after.MIN_WAIT_S", 0.001)
     listing = {"method": "GET", "path": "/notes?page=0", "extract": "items", "next": "next"}
     with serve(LimitedPages) as service:
-        driver = service.driver(operations={"list": listing}, has_records=True)
+        driver = records_driver(service, listing=listing)
         assert reply_of(driver, {"type": "list"})["values"] == list(range(10))

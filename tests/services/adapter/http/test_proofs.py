@@ -50,7 +50,7 @@ def test_only_the_listed_statuses_are_definite(service):
     driver = service.driver(write={"refused": None})
     expected = dict.fromkeys(UNCHANGED, "failed") | dict.fromkeys([200, 201, 204, 205], "ok")
     for status in range(200, 600):
-        service.respond(status)
+        service.respond(status, headers={"Location": "/moved"})
         assert outcome_of(driver, WRITE) == expected.get(status, "indeterminate"), status
 
 
