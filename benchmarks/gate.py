@@ -27,10 +27,13 @@ PACKAGES = ("fastapi", "uvicorn", "sqlalchemy")
 
 QUICK_PLAN = '--set=plan="quick"'
 WITH_BUG = '--set=system.environment.BUG="1"'
+RELEASE = ('--set=release.environment.COMPRESS="1"', '--set=release.migrate=["python3", "add_index.py"]')
+WITH_NEW_CACHE_KEYS = '--set=release.environment.CACHE_PREFIX="v2:"'
 
 BUG_GOAL_S = 15
 QUICK_PLAN_GOAL_S = 45
 DEFAULT_PLAN_GOAL_S = 120
+RELEASE_GOAL_S = 60
 CPU_GOAL_PERCENT = 50
 
 
@@ -60,6 +63,12 @@ def measure(size: Size) -> Iterator[Row]:
     default = _run(expected=ExitCode.PASSED)
     yield _time_row("default plan: until it passes", default, DEFAULT_PLAN_GOAL_S)
     yield _cpu_row("default plan", default)
+
+    correct = _run(*RELEASE, WITH_NEW_CACHE_KEYS, expected=ExitCode.PASSED)
+    yield _time_row("a correct release: until it passes", correct, RELEASE_GOAL_S)
+
+    broken = _run(*RELEASE, expected=ExitCode.REGRESSED)
+    yield _time_row("a release that changes the format of the cache: until it fails", broken, RELEASE_GOAL_S)
 
 
 def _install_command() -> str | None:
