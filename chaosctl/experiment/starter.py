@@ -174,6 +174,14 @@ EXAMPLES = {
         "  Test the fix:  chaosctl run check-quorum.toml",
         gate="check-quorum.toml",
     ),
+    "release": Example(
+        "contacts",
+        ("contacts.py", "rename.py", "rename.toml", "expand.py", "expand.toml"),
+        "Version 2 of this service renames a column that version 1 still uses.\n"
+        "  Find the bug:  chaosctl run rename.toml\n"
+        "  The fix:       expand.py adds the new column, and writes both.\n"
+        "  Test the fix:  chaosctl run expand.toml",
+    ),
     "application": Example(
         "tickets",
         ("tickets.py", "scenario.py", "tickets.toml", "locked.toml"),

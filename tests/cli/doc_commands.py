@@ -33,6 +33,7 @@ NOT_RUN = {
         [f"make bug NAME={name}" for name in ("duckdb", "redis-py", "zodb")],
         "installs from registries; `make release-check` runs all findings",
     ),
+    "chaosctl run release.toml --from origin/main": "needs the repository of the reader",
     "chaosctl run etcd/partition": "tests/services/servers/test_described.py runs it with more faults",
     "chaosctl run examples/redis/alone.toml": "tests/services/servers/test_described.py runs it",
     "chaosctl explore examples/snapshot/log-last.toml": "tests/services/test_crash_points.py explores it",
