@@ -1,5 +1,7 @@
 """The check `fields-kept`. `facts/record_fields.py` has the exact rule."""
 
+from msgspec.structs import replace
+
 from chaosctl.analysis.checks.check import Check, Timing
 from chaosctl.analysis.checks.evidence import caller_name, count_text, key_name, operation_evidence
 from chaosctl.analysis.checks.needs import Succeeded
@@ -88,6 +90,8 @@ def _evidence(recording: Recording, wrong: WrongField) -> list[Evidence]:
     sent = f"{caller_name(sender)} {sender.verb}d {name} with {field.name} {field.sent}"
     evidence = [operation_evidence(sender.invoked, sent)]
     if sender is not shown:
+        # Reports show only the operations of the first and the last piece.
+        evidence = [replace(evidence[0], operations=(sender.invoked.index, shown.invoked.index))]
         evidence.append(operation_evidence(shown.invoked, f"{caller_name(shown)} updated it without {field.name}"))
     found = f"without {field.name}" if field.found is None else f"with {field.name} {field.found}"
     return [*evidence, operation_evidence(read.last, f"{read.node} returned {name} {found}")]
