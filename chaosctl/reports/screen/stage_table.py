@@ -2,13 +2,16 @@
 
 Here is one:
 
-                         old   migrated      mixed       new   mixed again   rolled back
-    errors                 0          0         14         0            31            52
-    unreadable             0          0         23         0            81            97
-    dropped requests       -          -          0         1             0             0
-    downtime        < 0.1 s    1.9–2.1 s   < 0.2 s   < 0.1 s       < 0.1 s       < 0.1 s
+                     old   migrated   mixed     new   mixed again   rolled back
+    errors             0          0      14       0            31            52
+    unreadable         0          0      23       0            81            97
+    dropped            -          -       0       1             0             0
+    downtime (s)   < 0.1    1.9–2.1   < 0.2   < 0.1         < 0.1         < 0.1
+
+The names are short and the times have one decimal, so that six stages fit into 80 columns.
 """
 
+import math
 from collections.abc import Callable
 
 from chaosctl.analysis.facts.drains import drains_of
@@ -24,8 +27,6 @@ from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.spans import Span
 from chaosctl.reports.screen.blocks import ValueTable
 from chaosctl.reports.screen.table import NO_VALUE
-from chaosctl.reports.wording.numbers import bounds_text
-from chaosctl.reports.wording.threshold_text import limits_on
 from chaosctl.support.units import END_OF_TIME
 
 
@@ -39,7 +40,7 @@ def stage_table_of(run: StoredRun) -> ValueTable | None:
     cell_by_row: dict[str, Callable[[StoredRun, Span], str]] = {"errors": _errors}
     if unreadable_records(run.recording):
         cell_by_row["unreadable"] = _unreadable
-    cell_by_row |= {"dropped requests": _dropped_requests, "downtime": _downtime}
+    cell_by_row |= {"dropped": _dropped_requests, "downtime (s)": _downtime}
     rows = [[name, *(cell(run, span) for span in spans)] for name, cell in cell_by_row.items()]
     return ValueTable([stage.stage for stage in stages], rows)
 
@@ -75,6 +76,8 @@ def _downtime(run: StoredRun, span: Span) -> str:
     estimates = parts_within(outages_of(run.recording).counted_for_slice(Slice()), [span])
     if not estimates:
         return NO_VALUE
-    bounds = max(each.proven_s for each in estimates), max(each.gap_s for each in estimates)
-    is_open = any(each.is_open for each in estimates)
-    return bounds_text(bounds, "s", limits_on("downtime", run.thresholds), is_open=is_open)
+    at_least_s = math.floor(10 * max(each.proven_s for each in estimates)) / 10
+    at_most_s = math.ceil(10 * max(each.gap_s for each in estimates)) / 10
+    if any(each.is_open for each in estimates):
+        return f"≥ {at_least_s:.1f}"
+    return f"{at_least_s:.1f}–{at_most_s:.1f}" if at_least_s else f"< {at_most_s:.1f}"
