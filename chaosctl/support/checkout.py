@@ -9,12 +9,12 @@ GIT_TIMEOUT_S = 10
 
 def current_checkout() -> Path:
     """Return the root of the git checkout around the current folder. Without one, return the current folder."""
-    return _git_root(Path.cwd()) or Path.cwd()
+    return git_root(Path.cwd()) or Path.cwd()
 
 
 def commit_at(path: Path) -> str | None:
     """Return the commit that is checked out at an absolute path, or None if there is none or git is not installed."""
-    root = _git_root(path)
+    root = git_root(path)
     if root is None:
         return None
     # Without --git-dir, git rejects a checkout that another user owns, which is usual in the container of a CI job.
@@ -25,5 +25,6 @@ def commit_at(path: Path) -> str | None:
         return None
 
 
-def _git_root(path: Path) -> Path | None:
+def git_root(path: Path) -> Path | None:
+    """Return the root of the git checkout around an absolute path, or None if there is none."""
     return next((folder for folder in (path, *path.parents) if os.path.exists(folder / ".git")), None)

@@ -59,6 +59,8 @@ LINE_CHARS = 68
 MAX_REASON_CHARS = 100
 """Keeps a note with a reason within two lines, so that the next note still fits. The whole report cuts no reason."""
 
+SHORT_HASH_CHARS = 7
+
 
 def notes_of(run: StoredRun) -> list[NoteLine]:
     """Return all notes, the most important first."""
@@ -67,6 +69,7 @@ def notes_of(run: StoredRun) -> list[NoteLine]:
         return _labelled("Trouble", node_problems(run))
     adapted = _labelled("Adapted", _adaptations(recording))
     notes = [
+        *_labelled("Versions", [_revisions(run)]),
         *_labelled(LOGGED, [logged_error(run)]),
         *_labelled("Advice", [advice_on_fields(verdict)]),
         *why_notes(run),
@@ -89,6 +92,20 @@ def notes_of(run: StoredRun) -> list[NoteLine]:
 
 def _labelled(label: str, texts: Iterable[str]) -> list[NoteLine]:
     return [NoteLine(label, printable(text, MAX_NOTE_CHARS)) for text in texts if text]
+
+
+def _revisions(run: StoredRun) -> str:
+    """Return "old origin/main (1a2b3c4), new 5d6e7f8 with uncommitted changes", or "" for a run without --from."""
+    revisions = run.experiment.generated.revisions
+    if revisions is None:
+        return ""
+    old = revisions.old_commit[:SHORT_HASH_CHARS]
+    if not revisions.old_commit.startswith(revisions.old_name):
+        old = f"{revisions.old_name} ({old})"
+    new = revisions.new_commit[:SHORT_HASH_CHARS] or "the working tree"
+    if revisions.has_uncommitted_changes:
+        new += " with uncommitted changes"
+    return f"old {old}, new {new}"
 
 
 def _notes_on_verdict(run: StoredRun, verdict: VerdictDocument) -> list[NoteLine]:

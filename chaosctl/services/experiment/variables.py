@@ -85,7 +85,7 @@ def _is_plain_key(table: TomlTable, path: KeyPath, key: str | int) -> bool:
         case ("system", "services", _, "actions", _):
             return key in ("timeout", "kill_after")
         case ("release",):
-            return key in ("service", "folder", "migrate_timeout", "kill_after")
+            return key in ("service", "folder", "prepare_timeout", "migrate_timeout", "kill_after")
     return False
 
 

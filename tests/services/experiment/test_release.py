@@ -55,7 +55,7 @@ def test_a_port_that_only_the_new_version_has_is_carried_too():
 @pytest.mark.parametrize(
     ("file", "key"),
     [
-        (release_file(""), "release"),
+        (release_file('prepare_timeout = "1s"'), "release.prepare_timeout"),
         (release_file(top_level="faults = []"), "faults"),
         (release_file(top_level='plan = "quick"'), "plan"),
         (release_file(top_level="whole_plan = true"), "whole_plan"),
@@ -83,7 +83,7 @@ def test_a_mistake_is_one_error_at_its_key(file, key):
 def plan(text, files=("kvd.py", "v2/kvd.py", "v2/migrate.py")):
     for file in map(Path, files):
         file.parent.mkdir(exist_ok=True)
-        file.touch()
+        file.write_text(f"# {file}")
     Path("kvd.toml").write_text(text)
     return load_plan(Path("kvd.toml"), seed=1, overrides=[], simulate=False)
 

@@ -66,9 +66,9 @@ def _service_error(release: ReleaseTable, system: ServiceSystem) -> str:
 
 def _check_new_version(scope: Scope[ServiceExperiment], release: ReleaseTable) -> None:
     system = scope.experiment.system
-    if not (release.folder or release.start or release.environment or release.migrate):
-        problem = "names no new version. Add what differs in it: `folder`, `start` or `environment`."
-        scope.diagnostics.add(RELEASE, problem, at_key=True)
+    # An empty table is valid, because `--from` may supply the difference. `versions/same_code.py` stops a run without.
+    if "prepare_timeout" in release.model_fields_set and not release.prepare:
+        scope.diagnostics.add((*RELEASE, "prepare_timeout"), "needs `prepare`.", at_key=True)
     if "migrate_timeout" in release.model_fields_set and not (release.migrate or release.rollback_migration):
         scope.diagnostics.add((*RELEASE, "migrate_timeout"), "needs `migrate`.", at_key=True)
 

@@ -1,0 +1,176 @@
+"""Takes the old version of a release from a git revision, and runs `prepare` in the folder of each version."""
+
+import os
+import shlex
+import signal
+import subprocess
+import tempfile
+from pathlib import Path
+from typing import IO
+
+from chaosctl.experiment.model import RevisionsTable
+from chaosctl.recording.files.folder import LATEST_LINK
+from chaosctl.runner.revision import Checkout
+from chaosctl.runner.workspace import Workspace
+from chaosctl.services.experiment.model import ReleaseTable, ServiceExperiment, ServiceTable
+from chaosctl.services.experiment.programs import resolve_programs
+from chaosctl.services.versions.same_code import BYTECODE_FOLDER, why_same_code
+from chaosctl.services.versions.version import ProgramVersion, folder_of, versions_of
+from chaosctl.support import progress
+from chaosctl.support.checkout import git_root
+from chaosctl.support.errors import BadInput, require_real_processes
+from chaosctl.support.masking import expand, mask, references
+from chaosctl.support.process_tree import finish_command, signal_group
+from chaosctl.support.text import printable
+
+QUOTED_LINES = 15
+"""An error shows this much of the end of a command's output."""
+
+MAX_READ_BYTES = 1 << 16
+
+
+def prepare_release(experiment: ServiceExperiment, file: Path, workspace: Workspace) -> ServiceExperiment:
+    """Return the experiment with the folders of both versions, ready to start. Raises BadInput."""
+    release = experiment.release
+    assert release is not None, "the file has that table"
+    require_real_processes()
+    checkout = None
+    if workspace.revision is not None:
+        checkout = workspace.checkout_of(_repository_of(experiment, release, file))
+        experiment = _with_old_revision(experiment, release, file, checkout, workspace.revision)
+
+    for version in versions_of(experiment, file, checkout):
+        _prepare(version, release, file, workspace)
+
+    old, new = versions_of(_with_programs(experiment, file, checkout), file, checkout)
+    is_unchanged = checkout is not None and not _of_program(checkout.changed_files, file)
+    if why := why_same_code(old, new, is_unchanged=is_unchanged, has_migration=bool(release.migrate)):
+        problem = "release: both versions would be the same code, so the run would prove nothing."
+        raise BadInput.in_file(release.place_of("") or file, f"{problem} {why}")
+    return experiment
+
+
+# The old revision.
+
+
+def _repository_of(experiment: ServiceExperiment, release: ReleaseTable, file: Path) -> Path:
+    service = experiment.system.services[release.service_in(experiment.system)]
+    if service.folder == "{data}":
+        raise BadInput.in_file(file, "--from: needs a program that starts in the repository. Remove its `folder`.")
+    folder = folder_of(service, file)
+    root = git_root(folder)
+    if root is None:
+        advice = "Correct the service's `folder`, or remove --from and name the new version in [release]."
+        raise BadInput.in_file(file, f"--from: {folder} is not in a git repository. {advice}")
+    return root
+
+
+def _with_old_revision(
+    experiment: ServiceExperiment, release: ReleaseTable, file: Path, checkout: Checkout, revision: str
+) -> ServiceExperiment:
+    """Move the service into the checkout, with the `once` programs, because those set up the old version's data."""
+    system = experiment.system
+    released = release.service_in(system)
+    services = dict(system.services)
+    for name, table in system.services.items():
+        is_in_repository = table.folder != "{data}" and folder_of(table, file).is_relative_to(checkout.root)
+        if is_in_repository and (name == released or (table.once and table.start)):
+            services[name] = table.model_copy(update={"folder": str(_old_folder(table, file, checkout, revision))})
+
+    revisions = RevisionsTable(
+        old_name=revision,
+        old_commit=checkout.commit,
+        new_commit=checkout.head,
+        has_uncommitted_changes=bool(_of_program(checkout.uncommitted_files, file)),
+    )
+    new_folder = folder_of(release.new_version(system), file)
+    changes = {
+        "system": system.model_copy(update={"services": services}),
+        "release": release.model_copy(update={"folder": str(new_folder)}),
+        "generated": experiment.generated.model_copy(update={"revisions": revisions}),
+    }
+    return experiment.model_copy(update=changes)
+
+
+def _old_folder(table: ServiceTable, file: Path, checkout: Checkout, revision: str) -> Path:
+    relative = folder_of(table, file).relative_to(checkout.root)
+    folder = checkout.folder / relative
+    if not os.path.lexists(folder) and table.folder is None:  # The pull request may add the experiment's own folder.
+        folder.mkdir(parents=True)
+    if not folder.is_dir():
+        advice = "If it has moved, give the service its old `folder`, and [release] the new one."
+        raise BadInput.in_file(file, f"--from {revision}: that revision has no folder {relative}. {advice}")
+    return folder
+
+
+def _of_program(files: list[Path], experiment_file: Path) -> list[Path]:
+    """Return the files without the experiment and what earlier runs have left, which a repository may not ignore."""
+    results = {file.parent.parent for file in files if file.name == LATEST_LINK and file.is_symlink()}
+    return [
+        file
+        for file in files
+        if file != experiment_file.resolve() and BYTECODE_FOLDER not in file.parts and results.isdisjoint(file.parents)
+    ]
+
+
+def _with_programs(experiment: ServiceExperiment, file: Path, checkout: Checkout | None) -> ServiceExperiment:
+    """Locate the programs, and explain an error that names the temporary folder."""
+    try:
+        return resolve_programs(experiment, file)
+    except BadInput as error:
+        if checkout is None or str(checkout.folder) not in str(error):
+            raise
+        advice = "With --from, the old version has only committed files. Let release.prepare build the others."
+        raise type(error)(f"{error} {advice}") from None
+
+
+# Building.
+
+
+def _prepare(version: ProgramVersion, release: ReleaseTable, file: Path, workspace: Workspace) -> None:
+    """Run `prepare` for a version, unless this command has done so. A missing folder is reported later."""
+    if not (release.prepare and version.folder.is_dir()):
+        return
+    build = (version.folder, tuple(release.prepare), tuple(version.variables.items()))
+    if build in workspace.finished_builds:
+        return
+    with progress.step(f"Preparing the {version.name} version"), tempfile.TemporaryFile() as output:
+        if problem := _run(release.prepare, version, release.prepare_timeout, output):
+            what = f"release.prepare: for the {version.name} version, `{shlex.join(release.prepare)}` {problem}."
+            raise BadInput.in_file(release.place_of("prepare") or file, what + _quote(output))
+    workspace.finished_builds.add(build)
+
+
+def _run(command: list[str], version: ProgramVersion, timeout_s: float, output: IO[bytes]) -> str:
+    """Return how the command has failed, or "" if it has succeeded."""
+    if unset := [name for name in references(command) if name not in os.environ]:
+        return f"needs the environment variable {unset[0]}"
+    try:
+        process = subprocess.Popen(
+            expand(command),
+            cwd=version.folder,
+            env=version.environment | {"PWD": str(version.folder)},
+            stdin=subprocess.DEVNULL,
+            stdout=output,
+            stderr=output,
+            start_new_session=True,
+        )
+    except (OSError, ValueError) as error:
+        return f"cannot start in {version.folder}: {getattr(error, 'strerror', error)}"
+    try:
+        problem = finish_command(process, timeout_s)
+    except KeyboardInterrupt:  # Ctrl-C does not reach another session.
+        signal_group(process.pid, signal.SIGKILL)
+        process.wait()
+        raise
+    if problem and process.returncode == -signal.SIGKILL:
+        return f"{problem}. If it needs longer, raise release.prepare_timeout"
+    return problem
+
+
+def _quote(output: IO[bytes]) -> str:
+    output.seek(max(0, output.seek(0, os.SEEK_END) - MAX_READ_BYTES))
+    lines = mask(output.read(MAX_READ_BYTES).decode(errors="replace")).strip().splitlines()[-QUOTED_LINES:]
+    if not lines:
+        return ""
+    return " Its output ends with:" + "".join(f"\n    {printable(line)}" for line in lines)
