@@ -56,7 +56,7 @@ def run_action(inputs, project, temporary):
     }
 
     def fill(text):
-        return re.sub(r"\$\{\{ (\S+) }}", lambda match: context[match[1]], text)
+        return re.sub(r"\$\{\{ (\S+) }}", lambda match: context.get(match[1], ""), text)
 
     scripts, uploaded = [], None
     for step in ACTION["runs"]["steps"]:
@@ -105,6 +105,29 @@ def test_the_github_job_fails_on_a_regression_and_still_uploads_the_reports(tmp_
         assert str(page.relative_to(uploaded)) in (uploaded / "index.html").read_text()
         assert f"\n{name}," in (uploaded / "metrics.csv").read_text()
     assert {path.name for path in project.rglob("*") if path.is_file()} == {"good.toml", "bad.toml"}
+
+
+@pytest.mark.processes
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    ("revision", "subject"),
+    [("origin/main", "1"), ("main", "1"), ("v1", "1"), ("HEAD~1", "1"), ("--upload-pack=>run", ""), ("$(>run)", "")],
+)
+def test_the_action_fetches_the_old_version_into_a_shallow_clone(tmp_path, revision, subject):
+    [fetch] = [step["run"] for step in ACTION["runs"]["steps"] if step.get("id") == "fetch"]
+    clone = """
+        git init -q -b main origin && cd origin && git config user.name test && git config user.email test@example.com
+        git commit -q --allow-empty -m 1 && git tag v1 && git checkout -qb feature && git commit -q --allow-empty -m 2
+        git clone -q --depth=1 "file://$PWD" ../clone && cd ../clone && touch "$GITHUB_OUTPUT"
+    """
+    show = """
+        source "$GITHUB_OUTPUT"
+        git log -1 --format=%s --end-of-options "${commit:-$CHAOS_FROM}" -- || true
+    """
+    environment = {"PATH": os.environ["PATH"], "CHAOS_FROM": revision, "GITHUB_OUTPUT": tmp_path / "output"}
+    command = ["bash", "-eo", "pipefail", "-c", clone + fetch + show]
+    assert subprocess.check_output(command, cwd=tmp_path, env=environment, text=True).strip() == subject
+    assert list(tmp_path.rglob("run")) == []
 
 
 def test_no_input_becomes_part_of_a_script():
