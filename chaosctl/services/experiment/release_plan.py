@@ -26,8 +26,8 @@ UPGRADE = "upgrade"
 ROLLBACK = "rollback"
 UNDO_MIGRATION = "undo-migration"
 
-STAGE_S = 2.0
-"""How long the steady load runs in each stage after its last action, unless the file has a `duration`."""
+STAGE_S = 1.0
+"""How long the load runs between the last action of a stage and its reads, unless the file has a `duration`."""
 
 
 class PlannedStage(NamedTuple):

@@ -75,7 +75,7 @@ def _find_lasting_error(recording: Recording) -> CheckResult | None:
     first = failure.operations[0]
     version = version_at(recording, first.node, failure.time)
     alike = [each for each in failure.operations if version_at(recording, each.node, failure.time) == version]
-    kinds = " and ".join(dict.fromkeys(each.kind for each in alike))
+    kinds = abbreviate(list(dict.fromkeys(each.kind for each in alike)))
     nodes = abbreviate(list(dict.fromkeys(each.node for each in alike)))
     claim = f'The {version} version keeps failing {kinds} in the stage "{stage_at(recording, failure.time)}".'
     error = first.error[:MAX_ERROR_CHARS]
