@@ -27,13 +27,16 @@ def why_same_code(old: ProgramVersion, new: ProgramVersion, *, is_unchanged: boo
 
     The programs must have been located. `is_unchanged` says that the working tree equals the revision of `--from`.
     """
-    has_same_settings = _settings_of(old) == _settings_of(new)
+    has_same_command = old.table.start == new.table.start or _relative_command(old) == _relative_command(new)
+    has_same_settings = has_same_command and old.table.environment == new.table.environment
     if old.folder == new.folder:
         if has_same_settings and not has_migration:  # A release may consist of its migration.
             return "Add what differs in the new one (`folder`, `start` or `environment`), or use --from REVISION."
         return ""
 
     why = _foreign_path(old, new) or _foreign_path(new, old)
+    if has_same_command:
+        why = why or _borrowed_program(old, new) or _borrowed_program(new, old)
     if has_same_settings:
         why = why or _common_script(old, new) or _equal_files(old, new, is_unchanged=is_unchanged)
     return why or _common_module(old, new)
@@ -47,9 +50,9 @@ def _equal_files(old: ProgramVersion, new: ProgramVersion, *, is_unchanged: bool
     return ""
 
 
-def _settings_of(version: ProgramVersion) -> object:
-    """Return the command and the environment, without what differs only because the folder does."""
-    return str(version.table.start).replace(f"{version.table.folder}/", ""), version.table.environment
+def _relative_command(version: ProgramVersion) -> str:
+    """Return the command without what differs only because the folder does."""
+    return str(version.table.start).replace(f"{version.table.folder}/", "")
 
 
 def _place_in_tree(version: ProgramVersion) -> Path:
@@ -73,6 +76,23 @@ def _foreign_path(version: ProgramVersion, other: ProgramVersion) -> str:
                     f"The command of the {version.name} version names {text}, which belongs to the {other.name} one. "
                     f"In `start`, write it relative to the folder: {os.path.relpath(path, other.folder)}"
                 )
+    return ""
+
+
+def _borrowed_program(version: ProgramVersion, other: ProgramVersion) -> str:
+    """Report a program that only the other version has, such as a binary that git ignores.
+
+    A relative path leads there too, because chaosctl also looks for a program beside the experiment.
+    """
+    if any((version.folder / word).is_file() for word in version.command[1:] if not os.path.isabs(word)):
+        return ""  # That file may be the code, and the program only its interpreter.
+    for path in _program_files(version):
+        is_installed_tool = (path.parent.parent / "pyvenv.cfg").exists()  # Its imports will tell.
+        if _belongs_to(path, other, version) and not is_installed_tool:
+            return (
+                f"The {version.name} version has no {path.name} of its own, so both would start {path}. "
+                "Let release.prepare build it, or give each version its own `start`."
+            )
     return ""
 
 

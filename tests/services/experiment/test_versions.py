@@ -63,13 +63,13 @@ def shop():
     write_experiment()
 
 
-def plan(workspace=None):
-    return load_plan(FILE, seed=1, overrides=[], simulate=False, workspace=workspace)
+def plan(workspace, file=FILE):
+    return load_plan(file, seed=1, overrides=[], simulate=False, workspace=workspace)
 
 
-def error_of(revision):
+def error_of(revision, file=FILE):
     with closing(Workspace(revision)) as workspace, pytest.raises(BadInput) as raised:
-        plan(workspace)
+        plan(workspace, file)
     return str(raised.value)
 
 
@@ -170,6 +170,15 @@ def test_an_absolute_path_into_one_version_stops(start, revision):
     write({"shop/v2/serve.sh": "# 3"})
     write_experiment("" if revision else 'folder = "../v2"', start.replace("API", str(Path("shop/api").resolve())))
     assert SAME_CODE in error_of(revision)
+
+
+@pytest.mark.usefixtures("shop")
+@pytest.mark.parametrize("start", ['"./server"', '"sh", "server.sh"'])
+def test_the_old_version_does_not_borrow_a_program_that_it_lacks(start):
+    write({"shop/api/server": "#!/bin/sh", "shop/api/server.sh": ""})
+    Path("shop/api/server").chmod(0o755)
+    write_experiment(start=start)
+    assert SAME_CODE in error_of("main", FILE.rename("shop/api/release.toml"))
 
 
 @pytest.mark.usefixtures("shop")
