@@ -32,9 +32,10 @@ MAX_NAMED_FAULTS = 3
 def origin_clauses(run: StoredRun) -> list[str]:
     """Return where the gravest violation first showed, and what a control run has found. Patterns have neither."""
     failed = failed_checks(run)
-    if not (failed and run.recording.info.has_real_programs):
-        return []
-    name, finding = next(iter(failed.items()))
+    name = next(iter(failed), "")
+    if name in ("", "rolls-out") or not run.recording.info.has_real_programs:
+        return []  # The claim of `rolls-out` says itself where the release has failed.
+    finding = failed[name]
     onset = onset_of(finding, run.recording)
     if onset.needs_no_fault:
         has_faults = bool(active_faults(run.recording, 0))

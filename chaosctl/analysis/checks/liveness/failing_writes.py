@@ -23,7 +23,7 @@ class FailingWrites(NamedTuple):
 
     version: Version
     span: Span
-    count: int
+    write_count: int
     errors: list[Call]
 
 

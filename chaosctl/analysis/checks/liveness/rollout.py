@@ -59,7 +59,7 @@ def _find_failing_writes(recording: Recording) -> CheckResult | None:
     if failing is None or any(event.time < failing.span[1] for event in events_of(recording, KeptFailing)):
         return None
     first = failing.errors[0]
-    amount = f"{len(failing.errors)} of {failing.count} {first.kind} requests"
+    amount = f"{len(failing.errors)} of {failing.write_count} {first.kind} requests"
     claim = f'The {failing.version} version failed {amount} in the stage "{stage_at(recording, first.ended_ns)}".'
     error = first.last.error_description[:MAX_ERROR_CHARS]
     evidence = operation_evidence(first.last, f"{first.kind} through {first.node} failed with {first.last.error_label}")
