@@ -109,7 +109,8 @@ def test_each_pattern_survives_random_moves_and_its_file_gives_the_same_history(
 @pytest.mark.conformance
 def test_every_shipped_pattern_and_service_opens():
     shutil.copytree(EXAMPLES, "examples")
-    examples = [str(file) for file in Path("examples").rglob("*.toml") if "system" in tomllib.loads(file.read_text())]
+    documents = {str(file): tomllib.loads(file.read_text()) for file in Path("examples").rglob("*.toml")}
+    examples = [name for name, keys in documents.items() if "system" in keys and "release" not in keys]
     for name in [*experiment_names(), *examples]:
         try:
             assert Game(name, [], on_processes=False).plan.experiment.faults == []
