@@ -55,8 +55,13 @@ def _export_command(finding: Finding) -> str:
     """Return the shell command after which `chaosctl` runs the installed version."""
     prefix = os.path.relpath(install_folder(finding.packages), ROOT)
     if finding.npm:
-        return f'export PATH="$PWD/.venv/bin:$PATH" NODE_PATH="$PWD/{prefix}/node_modules"'
-    return f'export PATH="$PWD/{prefix}/bin:$PWD/.venv/bin:$PATH"'
+        command = f'export PATH="$PWD/.venv/bin:$PATH" NODE_PATH="$PWD/{prefix}/node_modules"'
+    else:
+        command = f'export PATH="$PWD/{prefix}/bin:$PWD/.venv/bin:$PATH"'
+    if finding.upgrade_from:
+        old_prefix = os.path.relpath(install_folder(finding.upgrade_from), ROOT)
+        command += f' OLD_VERSION="$PWD/{old_prefix}"'
+    return command
 
 
 def _has_shown(name: str, finding: Finding) -> bool:

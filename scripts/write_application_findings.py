@@ -48,6 +48,7 @@ class Finding(msgspec.Struct, forbid_unknown_fields=True):
     pip: list[str] = []
     npm: list[str] = []
     conda: list[str] = []
+    upgrade_from: list[str] = []
     control: list[str] = []
     installed_control: str = ""
     source: str = ""
@@ -63,7 +64,16 @@ class Finding(msgspec.Struct, forbid_unknown_fields=True):
         return sys.executable if self.pip else "npm" if self.npm else "micromamba"
 
     def install(self, packages: list[str]) -> dict[str, str]:
-        """Install these packages unless they are there, and return the environment in which programs find them."""
+        """Install these packages and `upgrade_from`, and return the environment in which programs find them."""
+        prefix = self._install_once(packages)
+        path = f"{prefix / 'bin'}{os.pathsep}{os.environ['PATH']}"
+        environment = os.environ | {"PATH": path, "NODE_PATH": str(prefix / "node_modules")}
+        if self.upgrade_from:
+            environment["OLD_VERSION"] = str(self._install_once(self.upgrade_from))
+        return environment
+
+    def _install_once(self, packages: list[str]) -> Path:
+        """Install these packages unless they are there, and return their folder."""
         prefix = install_folder(packages)
         if not (prefix / "installed").exists():
             print(f"Installing {packages[0]} into {os.path.relpath(prefix)} ...", file=sys.stderr, flush=True)
@@ -71,8 +81,7 @@ class Finding(msgspec.Struct, forbid_unknown_fields=True):
             for command in self._install_commands(prefix, packages):
                 _run_installer(command)
             (prefix / "installed").touch()
-        path = f"{prefix / 'bin'}{os.pathsep}{os.environ['PATH']}"
-        return os.environ | {"PATH": path, "NODE_PATH": str(prefix / "node_modules")}
+        return prefix
 
     def _install_commands(self, prefix: Path, packages: list[str]) -> Iterator[list[str]]:
         if self.pip:

@@ -92,6 +92,15 @@ def test_a_found_bug_is_a_success_that_writes_only_what_git_ignores():
 
 
 @pytest.mark.conformance
+def test_the_bug_of_an_upgrade_installs_both_versions():
+    TABLE.write_text(FINDINGS + 'upgrade_from = ["store@0.9"]')
+    exit_code, output = finish(start("store"))
+    assert exit_code == 0
+    assert {folder.name for folder in INSTALLED.parent.iterdir()} == {"store-0.9", "store-1.0"}
+    assert 'OLD_VERSION="$PWD/.venv/findings/store-0.9"' in output
+
+
+@pytest.mark.conformance
 @pytest.mark.parametrize(
     ("file", "old", "new"),
     [(FILE, "asynchronous", "synchronous"), (TABLE, "durability", "progress")],
