@@ -373,7 +373,8 @@ def test_the_demo_shows_the_loss_and_its_prevention(size):
 
 
 @pytest.mark.thorough
-def test_findings_in_applications_have_valid_files_and_a_row():
+def test_findings_in_applications_have_valid_files_and_a_row(monkeypatch):
+    monkeypatch.setenv("OLD_VERSION", "old")
     names = write_application_findings.findings()
     for name, finding in names.items():
         assert finding.violates in CHECKS or finding.shows, name
