@@ -37,6 +37,7 @@ def after_reading_all(parts: Parts[ServiceExperiment], recovery: Recovery, wait:
         start_ns = parts.clock.now_ns()
         stalled_ns = await read_all_records(parts, recovery, timeout_ns)
         recovery.own_wait_ns += parts.clock.now_ns() - start_ns - stalled_ns
+        parts.journal.activity.wait_for(recovery.describe_missing, timeout_ns)
         return await wait(max(0, timeout_ns - stalled_ns))
 
     return read_and_wait
@@ -46,6 +47,7 @@ async def read_all_records(parts: Parts[ServiceExperiment], recovery: Recovery, 
     """Read the records, if there are any. Give up after a stall of half the timeout, and return its length, or 0."""
     if not isinstance(parts.workload, Records):
         return 0
+    parts.journal.activity.wait_for("the reads of all records")
     return await _Sweep(parts, recovery, parts.workload).run(patience_ns=timeout_ns // 2)
 
 
@@ -71,18 +73,20 @@ class _Sweep:
             while self._error_counts and not self._parts.members.has_lost_node:
                 if self._clock.now_ns() >= self._progress_ns + patience_ns:
                     return self._clock.now_ns() - self._progress_ns
-                await self._read_round(deadline_ns=self._progress_ns + patience_ns)
+                await self._read_round(patience_ns)
         finally:
             self._parts.clients.on_outcome.remove(self._saw_outcome)
         return 0
 
-    async def _read_round(self, deadline_ns: int) -> None:
+    async def _read_round(self, patience_ns: int) -> None:
         """Read each record that has not failed twice, and then a few of the others, so that errors cost little time."""
-        if fresh := [read for read, count in self._error_counts.items() if count < MIN_ERRORS_AFTER_PROOF]:
-            await self._send(fresh, deadline_ns)
+        for _ in range(MIN_ERRORS_AFTER_PROOF):  # A proof may end the sweep after this round, so count all by then.
+            fresh = [read for read, count in self._error_counts.items() if count < MIN_ERRORS_AFTER_PROOF]
+            await self._send(fresh, self._progress_ns + patience_ns)
         if not self._error_counts:
             return
         await self._clock.sleep(MAX_PAUSE_NS)
+        deadline_ns = self._progress_ns + patience_ns
         by_node = grouped(self._error_counts, lambda read: read[1])
         sample = list(chain.from_iterable(reads[:PARALLEL_PROBES] for reads in by_node.values()))
         # A success between the errors shows that the node is available.
