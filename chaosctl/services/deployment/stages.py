@@ -37,7 +37,7 @@ PROBING_NS = 2 * NS_PER_S
 """How long one attempt at a recovery lasts. An error that outlasts two of them is the version's answer."""
 
 
-class Stages:
+class Rollout:
     """The `Driver` of an experiment with `[release]`."""
 
     def __init__(
