@@ -15,11 +15,12 @@ from chaosctl.analysis.facts.unreadable_records import (
     MIN_STREAK_NS,
     unreadable_records,
 )
-from chaosctl.recording.event_types.runner import UnavailableOperation
+from chaosctl.recording.event_types.runner import RecordsUnread, UnavailableOperation
 from chaosctl.recording.records import Operation
 from chaosctl.runner.prober import MAX_PAUSE_NS, PARALLEL_PROBES
 from chaosctl.runner.read_back import ReadBack
 from chaosctl.runner.recovery import Recovery, Wait
+from chaosctl.runner.routes import Route
 from chaosctl.runner.subjects.deployment import Parts
 from chaosctl.runner.workloads.records import Records
 from chaosctl.runner.workloads.workload import Invocation
@@ -72,6 +73,7 @@ class _Sweep:
         try:
             while self._error_counts and not self._parts.members.has_lost_node:
                 if self._clock.now_ns() >= self._progress_ns + patience_ns:
+                    self._record_unread()
                     return self._clock.now_ns() - self._progress_ns
                 await self._read_round(patience_ns)
         finally:
@@ -111,6 +113,13 @@ class _Sweep:
             self._error_counts[read] += 1
             if self._error_counts[read] <= MIN_ERRORS_AFTER_PROOF:
                 self._progress_ns = row.time
+
+    def _record_unread(self) -> None:
+        """Record the reads that are left, except at a follower, which may leave them to its leader."""
+        unread = [read for read in self._error_counts if self._health.must_serve(Route(read[1], "read"))]
+        if unread:
+            nodes = sorted({node for _name, node in unread})
+            self._parts.journal.event(RecordsUnread, nodes=nodes, count=len({name for name, _node in unread}))
 
     def _excuse_proven_nodes(self) -> None:
         now_ns = self._clock.now_ns()

@@ -9,13 +9,13 @@ from chaosctl.analysis.facts.records import RecordHistory
 from chaosctl.analysis.facts.stages import stage_at, version_at
 from chaosctl.analysis.facts.unreadable_records import NodeReads, reads_after_changes, unreadable_records
 from chaosctl.analysis.findings.advice import MAX_ERROR_CHARS, too_few_operations
-from chaosctl.analysis.findings.result import Anomaly, CheckResult, Damage, Evidence, Rank, passed, violated
+from chaosctl.analysis.findings.result import Anomaly, CheckResult, Damage, Evidence, Rank, passed, untested, violated
 from chaosctl.faults.node_faults import Operator
 from chaosctl.recording.calls import Call
-from chaosctl.recording.event_types.runner import StageBegan
+from chaosctl.recording.event_types.runner import RecordsUnread, StageBegan
 from chaosctl.recording.events import events_of
 from chaosctl.recording.recording import Recording
-from chaosctl.support.text import as_sentence, shorten
+from chaosctl.support.text import abbreviate, as_sentence, shorten
 from chaosctl.support.units import END_OF_TIME
 
 
@@ -27,7 +27,8 @@ class StaysReadable(Check):
     row with an error, over 2 s or more, so it needs no wait for `recovery_timeout`.
 
     A timeout and the status 429 are no such errors, and count as downtime. The statuses 502 and 503, a closed
-    connection, and any error of a cluster count only while the replica serves other records.
+    connection, and any error of a cluster count only while the replica serves other records. The result is
+    `unknown` if a replica leaves records unread for half of `recovery_timeout`.
 
     The usual causes of a violation are a renamed column, and a value or a format that only the other version knows.
     """
@@ -40,6 +41,10 @@ class StaysReadable(Check):
     def judge(self, recording: Recording) -> CheckResult:
         if failures := unreadable_records(recording):
             return _report(recording, failures[0])
+        for unread in events_of(recording, RecordsUnread):
+            amount = count_text(unread.count, "record")
+            why = f"After a change of version, {abbreviate(unread.nodes)} did not serve {amount} in time."
+            return untested(why).with_advice("Raise `recovery_timeout`, since these reads wait for half of it.")
         records = {record for reads in reads_after_changes(recording) for record in reads.served}
         if not records:
             return too_few_operations(recording, "No read succeeded after a change of version.")

@@ -83,6 +83,12 @@ def test_errors_during_a_migration_are_no_proof_but_those_after_it_are():
     assert result_of(keep_reading(run, OLD_RECORDS, status=500, from_ms=5100)) == "fail"
 
 
+def test_records_that_stay_unread_prove_nothing():
+    run = upgraded(STAGES + '    @9000 ! records_unread nodes=["n2"] count=3')
+    assert result_of(keep_reading(run, OLD_RECORDS, "ok")) == "unknown"
+    assert result_of(keep_reading(run, NEW_RECORDS, status=500)) == "fail"
+
+
 def test_a_burst_of_errors_is_no_proof():
     run = upgraded()
     for time_ms in range(2000, 3500, 50):
