@@ -6,7 +6,7 @@ from chaosctl.analysis.facts.stages import stage_at, version_at
 from chaosctl.recording.calls import successful_calls
 from chaosctl.recording.event_types.runner import KeptFailing, NotRecovered, StageBegan
 from chaosctl.recording.events import events_of
-from chaosctl.reports.details.limits import untested_notes
+from chaosctl.reports.details.limits import largest_gaps
 from tests.conftest import ends_as
 from tests.services.generated.experiment_file import release_file
 from tests.services.generated.habits import Service
@@ -35,7 +35,7 @@ def test_in_a_correct_release_each_version_writes_and_reads_in_each_of_its_stage
             (stage_at(recording, call.ended_ns), version_at(recording, call.node, call.ended_ns)) for call in calls
         }
         assert served >= of_old | of_new
-    assert "SIGTERM," not in " ".join(untested_notes(recording))
+    assert "SIGTERM" not in largest_gaps(recording)
 
 
 def test_a_required_column_fails_once_it_is_migrated_and_all_stages_still_run(on_processes):
