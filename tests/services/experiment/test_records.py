@@ -169,3 +169,7 @@ def test_a_read_may_ignore_a_field_or_a_table():
 def test_only_the_read_of_records_ignores_fields_and_only_those_of_the_create(operations, error):
     with pytest.raises(BadInput, match=error):
         loaded(operations)
+
+
+def test_a_word_with_a_colon_stays_text():
+    assert loaded((CREATE, 'read = { post = "/{key}", body = "{ notes(by: {order:asc}) { text } }" }'))
