@@ -53,7 +53,7 @@ def undeclared_status_hints(recording: Recording) -> Iterator[str]:
     """Yield a hint to set `refused` if many operations ended in one HTTP status, such as the 503 of a standby.
 
     Only the user knows whether that status means that nothing was changed. If we assumed so, a write that took effect
-    after all would count against the service.
+    after all would count against the service. A 500 gets no hint, because `refused` would hide a crash of the handler.
     """
     calls = _calls_with_a_table(recording)
     sent = Counter(call.invoked.f for call in calls)
@@ -62,7 +62,7 @@ def undeclared_status_hints(recording: Recording) -> Iterator[str]:
         if call.last.status and not (call.has_result or call.last.retry_after):
             failed[call.last.status, call.invoked.f] += 1
     for (status, f), count in failed.most_common():
-        if count >= max(MIN_NOTABLE_COUNT, NOTABLE_SHARE * sent[f]):
+        if status != HTTPStatus.INTERNAL_SERVER_ERROR and count >= max(MIN_NOTABLE_COUNT, NOTABLE_SHARE * sent[f]):
             names = ", ".join(sorted({call.invoked.f for call in calls if call.last.status == status}))
             yield printable(
                 f"{count} of {sent[f]} {f} operations returned status {status}. If that always means that the node"
