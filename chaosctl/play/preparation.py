@@ -26,6 +26,7 @@ from chaosctl.runner.plan import Plan
 from chaosctl.runner.planning import plan_of
 from chaosctl.runner.subjects import subject_of
 from chaosctl.services.experiment.application_model import ApplicationExperiment
+from chaosctl.services.experiment.model import ServiceExperiment
 from chaosctl.support import masking, progress
 from chaosctl.support.errors import BadInput
 from chaosctl.support.text import shell_argument
@@ -106,6 +107,8 @@ def _load_original(name: str, overrides: Sequence[str], *, on_processes: bool) -
             f"{source}: an application cannot be played, because its bugs need a fault at one exact message. "
             f"To try them all, use: chaosctl explore {shell_argument(source)}"
         )
+    if isinstance(experiment, ServiceExperiment) and experiment.release:
+        raise BadInput(f"{source}: a release cannot be played, because its stages are its faults. Remove [release].")
     subject = subject_of(experiment)
     is_simulated = not (on_processes or subject.why_not_simulated(source))
     names_pattern = is_user_file(name) or (library.built_in_name(source) and name in PATTERNS)

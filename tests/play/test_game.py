@@ -277,6 +277,11 @@ def test_an_application_is_refused_with_the_command_that_tests_it():
         Game(str(EXAMPLES / "tickets" / "tickets.toml"), [], on_processes=False)
 
 
+def test_a_release_is_refused():
+    with pytest.raises(BadInput, match="a release cannot be played"):
+        Game(str(EXAMPLES / "contacts" / "expand.toml"), [], on_processes=False)
+
+
 @pytest.mark.thorough
 def test_the_timeline_of_a_game_shows_the_downtime_of_its_report():
     with simulating("single") as engine:
