@@ -51,7 +51,8 @@ class Actions(msgspec.Struct, frozen=True):
         return ""
 
     def _filled(self, words: list[str]) -> list[str]:
-        return expand(self.instructions.fill(words, {PID: self.programs.pid}))
+        filled: list[str] = expand(self.instructions.fill(words, {PID: self.programs.pid}))
+        return filled
 
     def _run(self, act: Act) -> None:
         """Run a command, by default in the folder and environment of the node's program. Raises Rejected if it fails.
