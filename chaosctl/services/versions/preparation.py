@@ -44,7 +44,7 @@ def prepare_release(experiment: ServiceExperiment, file: Path, workspace: Worksp
 
     old, new = versions_of(_with_programs(experiment, file, checkout), file, checkout)
     is_unchanged = checkout is not None and not _of_program(checkout.changed_files, file)
-    if why := why_same_code(old, new, is_unchanged=is_unchanged, has_migration=bool(release.migrate)):
+    if why := why_same_code(old, new, is_unchanged=is_unchanged):
         problem = "release: both versions would be the same code, so the run would prove nothing."
         raise BadInput.in_file(release.place_of("") or file, f"{problem} {why}")
     return experiment

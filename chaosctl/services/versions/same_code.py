@@ -22,7 +22,7 @@ ABSOLUTE_PATH = re.compile(r"""(?<![^\s=:'"])/[^\s:;'"]+""")
 """Finds a path within a word, as in `--app-dir=/shop`, or in the argument of `sh -c`."""
 
 
-def why_same_code(old: ProgramVersion, new: ProgramVersion, *, is_unchanged: bool, has_migration: bool) -> str:
+def why_same_code(old: ProgramVersion, new: ProgramVersion, *, is_unchanged: bool) -> str:
     """Return the evidence and what to do about it, or "".
 
     The programs must have been located. `is_unchanged` says that the working tree equals the revision of `--from`.
@@ -30,7 +30,7 @@ def why_same_code(old: ProgramVersion, new: ProgramVersion, *, is_unchanged: boo
     has_same_command = old.table.start == new.table.start or _relative_command(old) == _relative_command(new)
     has_same_settings = has_same_command and old.table.environment == new.table.environment
     if old.folder == new.folder:
-        if has_same_settings and not has_migration:  # A release may consist of its migration.
+        if has_same_settings:
             return "Add what differs in the new one (`folder`, `start` or `environment`), or use --from REVISION."
         return ""
 

@@ -151,6 +151,12 @@ def test_from_without_any_release_is_an_error():
 
 
 @pytest.mark.usefixtures("shop")
+def test_a_migration_alone_stops_if_from_is_forgotten():
+    write_experiment('migrate = ["true"]')
+    assert SAME_CODE in error_of(None)
+
+
+@pytest.mark.usefixtures("shop")
 def test_a_release_in_which_nothing_differs_stops():
     assert SAME_CODE in error_of(None)
     git("checkout", "-q", ".")

@@ -45,7 +45,7 @@ def plan_file(service: Service) -> str:
 
 def release_file(service: Service, *migration: str, new_words: tuple[str, ...] = ()) -> str:
     """Return a file whose new version has further words, and whose migration has these arguments (shop/migrate.py)."""
-    release = f"[release]\nstart = {json.dumps([*_start(service), *new_words])}\n"
+    release = f"[release]\nstart = {json.dumps([*_start(service), *new_words])}\nenvironment.VERSION = '2'\n"
     if migration:
         command = [sys.executable, "-m", "tests.services.generated.shop.migrate", "{data}", *migration]
         release += f"migrate = {json.dumps(command)}\n"
