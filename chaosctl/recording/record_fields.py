@@ -64,13 +64,29 @@ class FieldQuery(msgspec.Struct, frozen=True):
     """The fields to compare. None asks which those are."""
 
 
+class ListQuery(msgspec.Struct, frozen=True):
+    """What an adapter needs to compare the fields in a list."""
+
+    records: list[int]
+    """The values of the creates of records that nobody updates."""
+    fields: list[str]
+
+
+class ListedRecord(msgspec.Struct, frozen=True, omit_defaults=True):
+    """One of the records of a `ListQuery` in a list, with the fields that it does not have as they were sent."""
+
+    created: int
+    changed: tuple[ChangedField, ...] = ()
+
+
 class FieldReport(msgspec.Struct, frozen=True, omit_defaults=True):
-    """What one read says about the fields of its record."""
+    """What one read says about the fields of its record, or a list about those of several."""
 
     changed: tuple[ChangedField, ...] = ()
     roles: dict[str, FieldRole] | None = None
     """The role of each field of the create, if this read has decided any. They hold until another read has some."""
+    listed: tuple[ListedRecord, ...] = ()
 
 
 FIELDS = "fields"
-"""The key of a `FieldQuery` in the body of a read, and of a `FieldReport` in its reply."""
+"""The key of a query in the body of a read or a list, and of a `FieldReport` in its reply."""

@@ -13,21 +13,26 @@ With `promise = "eventual"`, a replica may get the writes in any order, even an 
 final reads, any write may have been the last one.
 
 A read that may follow the delete of its record is left out, because the next holder of its ID may have answered it.
+
+A cache may hide a damaged row from every read, so a release also compares the records that nobody updates in its lists.
+A list may have fewer fields than a read, or format them otherwise. So a field is wrong there only if an earlier list
+has returned it as it was sent.
 """
 
+from collections import defaultdict
 from collections.abc import Iterator
 from typing import NamedTuple
 
 from chaosctl.analysis.facts.deletes import may_read_stale
 from chaosctl.analysis.facts.records import RecordHistory, records_of
-from chaosctl.recording.calls import Call
+from chaosctl.recording.calls import Call, successful_calls
 from chaosctl.recording.record_fields import ChangedField, FieldRole
 from chaosctl.recording.recording import Recording, cached_per_recording
 from chaosctl.support.units import END_OF_TIME
 
 
 class WrongField(NamedTuple):
-    """One field in one read that no order of the writes explains."""
+    """One field in one read or list that no order of the writes explains."""
 
     record: RecordHistory
     read: Call
@@ -58,7 +63,7 @@ def wrong_fields(recording: Recording) -> list[WrongField]:
     """Return each wrong field of each read, in the order of the responses."""
     roles = field_roles(recording)
     is_eventual = may_read_stale(recording.info)
-    wrong = []
+    wrong = list(_wrong_in_lists(recording))
     for record, read in compared_reads(recording):
         if not (read.last.fields and read.last.fields.changed):
             continue
@@ -67,6 +72,19 @@ def wrong_fields(recording: Recording) -> list[WrongField]:
             if not _is_explained(field, roles[field.name], rivals, record, read):
                 wrong.append(WrongField(record, read, field))
     return sorted(wrong, key=lambda each: each.read.last.index)
+
+
+def _wrong_in_lists(recording: Recording) -> Iterator[WrongField]:
+    records = records_of(recording)
+    names = {name for name, role in field_roles(recording).items() if role.is_compared}
+    listed_as_sent: defaultdict[int, set[str]] = defaultdict(set)
+    for call in sorted(successful_calls(recording, "list"), key=lambda call: call.last.index):
+        for listed in call.last.fields.listed if call.last.fields else ():
+            record = records.by_name.get(listed.created)
+            for field in listed.changed:
+                if record and field.found is not None and field.name in listed_as_sent[listed.created]:
+                    yield WrongField(record, call, field)
+            listed_as_sent[listed.created] |= names - {field.name for field in listed.changed}
 
 
 def _is_explained(field: ChangedField, role: FieldRole, rivals: set[int], record: RecordHistory, read: Call) -> bool:

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 import msgspec
 
-from chaosctl.recording.record_fields import FIELDS, FieldQuery, FieldReport, FieldRole
+from chaosctl.recording.record_fields import FIELDS, FieldQuery, FieldReport, FieldRole, ListQuery
 from chaosctl.runner.workloads.workload import Body
 
 MAX_QUERIED_UPDATES = 32
@@ -27,6 +27,11 @@ class ComparedFields:
                 return {}
         return {FIELDS: msgspec.to_builtins(FieldQuery(created, list(updates[-MAX_QUERIED_UPDATES:]), compared))}
 
+    def list_query(self, records: list[int]) -> Body:
+        """Return what to add to a list, given the records that nobody updates."""
+        names = [name for name, role in (self._roles or {}).items() if role.is_compared]
+        return {FIELDS: msgspec.to_builtins(ListQuery(records, names))} if records and names else {}
+
     def learn_from(self, reply: Body, *, shows_update: bool) -> FieldReport | None:
         """Return what the history keeps of a read that has returned a value of its own record."""
         report = msgspec.convert(reply.get(FIELDS, {}), FieldReport)
@@ -40,6 +45,10 @@ class ComparedFields:
                 roles = self._roles = _after_first_update(self._roles, report)
             changed = tuple(field for field in changed if not self._roles[field.name].ends_with_update)
         return FieldReport(changed, roles) if changed or roles else None
+
+
+def report_on_list(reply: Body) -> FieldReport | None:
+    return msgspec.convert(reply[FIELDS], FieldReport) if FIELDS in reply else None
 
 
 def _after_first_update(roles: dict[str, FieldRole], report: FieldReport) -> dict[str, FieldRole]:

@@ -35,7 +35,7 @@ from msgspec.structs import replace
 
 from chaosctl.recording.record_fields import FieldReport
 from chaosctl.recording.semantics import Semantics
-from chaosctl.runner.workloads.record_fields import ComparedFields
+from chaosctl.runner.workloads.record_fields import ComparedFields, report_on_list
 from chaosctl.runner.workloads.workload import (
     CONDITION_FAILED,
     Body,
@@ -157,6 +157,7 @@ class Records(Workload):
         self._weights = {f: weight for f, weight in WRITE_WEIGHTS.items() if f in self.options.sends}
         self._records: list[_Record] = []  # The oldest first.
         self._by_name: dict[Key, _Record] = {}
+        self._untouched: list[int] = []  # Records that are not among `_records`, so that no operation picks them.
         self._unfinished: Counter[int] = Counter()  # By record: the attempts of writes that may still take effect.
         self._unread: dict[int, None] = {}  # An ordered set: the records written since the last `read_back`.
         self._raced: int | None = None  # The record that the last race has deleted.
@@ -187,6 +188,12 @@ class Records(Workload):
         value = next(self._values)
         self._asked.add(value)
         return self._begin(Invocation("create", [value, value]))
+
+    def create_untouched(self) -> Invocation:
+        """Return the create of a record that no write repairs, and that no read of the load brings into a cache."""
+        create = self.create()
+        self._untouched.append(create.value[0])
+        return create
 
     def read(self, name: Key) -> Invocation:
         self._asked.add(name)
@@ -321,10 +328,10 @@ class Records(Workload):
     def take_all_names(self) -> list[int]:
         """Return all records, also the deleted ones, to a caller that reads them in place of the next `read_back`."""
         self._unread.clear()
-        return [record.name for record in self._records]
+        return [record.name for record in self._by_name.values()]
 
     def final(self) -> list[Invocation]:
-        reads = [self.read(record.name) for record in self._records]
+        reads = [self.read(name) for name in self._by_name]
         if "list" in self.options.sends:
             reads.append(self.list_all())
         return [replace(read, node=node, final=True) for node in self.nodes for read in reads]
@@ -504,7 +511,7 @@ class Records(Workload):
     def request(self, invocation: Invocation) -> Body:
         """Return a body whose `key` is the service's ID. In a create, it is the ID to use if the service makes none."""
         if invocation.f == "list":
-            return {"type": "list"}
+            return {"type": "list"} | self._fields.list_query(self._untouched)
         name, value = invocation.value
         body = {"type": invocation.f, "key": name if invocation.f == "create" else self._by_name[name].id}
         if invocation.f == "read" and self.is_over_http:
@@ -516,7 +523,7 @@ class Records(Workload):
             case "list" if not isinstance(reply["values"], list):
                 raise ValueError("the values of a list are not a list")
             case "list":
-                return Outcome("ok", reply["values"])
+                return Outcome("ok", reply["values"], fields=report_on_list(reply))
             case "create" if type(reply["id"]) not in (int, str):
                 raise ValueError("the ID of a create is neither an integer nor a text")
             case "create":
@@ -590,7 +597,8 @@ class Records(Workload):
         self._in_doubt.pop(value, None)
         if name not in self._by_name:  # The first ID stays its address, even if a repeat gets another.
             self._by_name[name] = _Record(name, id=outcome.value[2])
-            self._records.append(self._by_name[name])
+            if name not in self._untouched:
+                self._records.append(self._by_name[name])
             self._confirm(self._by_name[name])
         updates = self._by_name[name].last_updates
         if write.f == "update" and value not in updates:

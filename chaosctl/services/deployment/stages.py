@@ -99,6 +99,7 @@ class Rollout:
         else:
             await self._load.warm_up()
             await self._read_all(self._recovery.timeout_ns)
+        await self._load.create_untouched_records()  # After the reads, which could put them into a cache.
         await self._checkpoints.after_step(self._step_name, self._step_number, began_ns)
         return "a node had exited" if self._members.has_lost_node else None
 

@@ -59,7 +59,10 @@ def _report(recording: Recording, wrong: list[WrongField], record_count: int) ->
     by_name = grouped(wrong, lambda each: each.field.name)
     damages = [_damage(cases, record_count) for cases in by_name.values()]
     first = wrong[0]
-    why = f"A read of {key_name(first.read, first.record.key)} returned {_difference(first.field)}."
+    name = key_name(first.read, first.record.key)
+    why = f"A read of {name} returned {_difference(first.field)}."
+    if first.read.verb == "list":
+        why = f"A list returned {name} with {_difference(first.field)}."
     counts = {"records": record_count, "wrong": len({each.record for each in wrong})}
     finding = violated(why, *_evidence(recording, first), **counts).about("record", first.record.key)
     return finding.with_damage(*damages).with_advice(_advice(recording, list(by_name)))
@@ -84,7 +87,8 @@ def _evidence(recording: Recording, wrong: WrongField) -> list[Evidence]:
     """Cite the write that has sent the field, a later update that omits it, and the read."""
     record, read, field = wrong
     name = key_name(read, record.key)
-    shown = _main_attempt(record.attempts[read.result[1]])
+    is_listed = read.verb == "list"
+    shown = _main_attempt(record.creates if is_listed else record.attempts[read.result[1]])
     is_omitted = field_roles(recording)[field.name] is FieldRole.KEPT
     sender = _main_attempt(record.creates) if is_omitted else shown
     sent = f"{caller_name(sender)} {sender.verb}d {name} with {field.name} {field.sent}"
@@ -94,7 +98,10 @@ def _evidence(recording: Recording, wrong: WrongField) -> list[Evidence]:
         evidence = [replace(evidence[0], operations=(sender.invoked.index, shown.invoked.index))]
         evidence.append(operation_evidence(shown.invoked, f"{caller_name(shown)} updated it without {field.name}"))
     found = f"without {field.name}" if field.found is None else f"with {field.name} {field.found}"
-    return [*evidence, operation_evidence(read.last, f"{read.node} returned {name} {found}")]
+    return [
+        *evidence,
+        operation_evidence(read.last, f"{read.node} {'listed' if is_listed else 'returned'} {name} {found}"),
+    ]
 
 
 def _main_attempt(attempts: list[Call]) -> Call:

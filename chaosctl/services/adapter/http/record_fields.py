@@ -7,11 +7,11 @@ Whether another order of the writes explains one is for the check `fields-kept` 
 
 import json
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterator, Mapping
 from os.path import commonprefix
 
 from chaosctl.experiment.placeholders import PlaceholderValues
-from chaosctl.recording.record_fields import ChangedField, FieldQuery, FieldReport, FieldRole
+from chaosctl.recording.record_fields import ChangedField, FieldQuery, FieldReport, FieldRole, ListedRecord
 from chaosctl.services.adapter.http.json_paths import ABSENT
 from chaosctl.services.adapter.http.options import RequestTemplate
 from chaosctl.services.adapter.http.sent_fields import (
@@ -19,6 +19,7 @@ from chaosctl.services.adapter.http.sent_fields import (
     SentFields,
     Steps,
     anchor_of_read,
+    anchors_in_list,
     field_at,
     is_same_field,
     is_within,
@@ -26,6 +27,7 @@ from chaosctl.services.adapter.http.sent_fields import (
     places_of,
     shared_ending,
 )
+from chaosctl.support.grouping import grouped
 from chaosctl.support.text import shorten
 
 MAX_SHOWN_CHARS = 40
@@ -87,6 +89,22 @@ class RecordFields:
             sent_by = tuple(write for write in writes if is_same_field(sent(write, path), found))
             changed.append(ChangedField(name, *_shown(expected, found, mask), sent_by))
         return FieldReport(tuple(changed))
+
+    def compare_listed(
+        self, names: list[str], page: object, creates: Mapping[int, PlaceholderValues], mask: Callable[[str], str]
+    ) -> Iterator[ListedRecord]:
+        """Compare these fields of the records on a page. `creates` has the placeholders of each record's create."""
+        created_by_sent = {values["value"]: created for created, values in creates.items()}
+        for sent, places in grouped(anchors_in_list(page, created_by_sent), lambda found: found[0]).items():
+            anchor = max((place for _sent, place in places), key=lambda place: shared_ending(place, self._anchor))
+            body = self._create.body(creates[created_by_sent[sent]])
+            changed = []
+            for name in names:
+                expected = field_at(body, self._paths[name])
+                found = field_at(page, self._place_in_read(self._paths[name], page, anchor))
+                if not is_same_field(expected, found):
+                    changed.append(ChangedField(name, *_shown(expected, found, mask)))
+            yield ListedRecord(created_by_sent[sent], tuple(changed))
 
     def _place_in_read(self, path: Steps, document: object, anchor: Steps) -> Steps:
         places = places_of(path, self._anchor, anchor)
@@ -160,13 +178,16 @@ def _as_json(value: object) -> str:
 
 
 class _PendingReport(threading.local):
-    """Carries the report on the read that the current thread performs to its reply."""
+    """Carries the report on the read or list that the current thread performs to its reply."""
 
     def __init__(self) -> None:
         self._report = FieldReport()
 
     def note(self, report: FieldReport) -> None:
         self._report = report
+
+    def note_page(self, listed: Iterator[ListedRecord]) -> None:
+        self._report = FieldReport(listed=(*self._report.listed, *listed))
 
     def take(self) -> FieldReport | None:
         """Return the report, unless it is empty."""

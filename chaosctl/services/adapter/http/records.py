@@ -3,6 +3,7 @@
 An ID goes back to the service exactly as it came: the text "7" does not become a number, and no ID gets a prefix.
 """
 
+from functools import partial
 from hashlib import blake2b
 from urllib.parse import unquote
 from uuid import UUID
@@ -10,7 +11,7 @@ from uuid import UUID
 import msgspec
 
 from chaosctl.experiment.placeholders import PlaceholderValues
-from chaosctl.recording.record_fields import FIELDS, FieldQuery
+from chaosctl.recording.record_fields import FIELDS, FieldQuery, ListQuery
 from chaosctl.services.adapter.http import doubts
 from chaosctl.services.adapter.http.exchange import Exchange, RequestMismatch
 from chaosctl.services.adapter.http.json_paths import WHOLE_BODY, header_named_by, is_id, suggest_path, verbatim_at
@@ -20,7 +21,7 @@ from chaosctl.services.adapter.http.operations import (
     StandardOperations,
     raise_unless_done,
 )
-from chaosctl.services.adapter.http.options import HttpOptions
+from chaosctl.services.adapter.http.options import HttpOptions, RequestTemplate
 from chaosctl.services.adapter.http.preflight import Expectation, is_preflight
 from chaosctl.services.adapter.http.record_fields import FIELD_REPORT, RecordFields
 from chaosctl.services.adapter.http.session import HttpSession
@@ -45,6 +46,15 @@ class RecordOperations(StandardOperations):
         super().__init__(msgspec.structs.replace(options, operations=options.operations | {"read": read}))
         self._offset = options.key_prefix * KEYS_PER_PREFIX
         self._fields = RecordFields(options.operations["create"], read, options.operations.get("update"))
+
+    def send(self, session: HttpSession, operation: OperationBody, page: RequestTemplate | None = None) -> Exchange:
+        exchange = super().send(session, operation, page)
+        if operation["type"] == "list" and FIELDS in operation and exchange.response.is_2xx:
+            query = msgspec.convert(operation[FIELDS], ListQuery)
+            creates = {created: self._values_of_write("create", created, created) for created in query.records}
+            mask = partial(_masked, session)
+            FIELD_REPORT.note_page(self._fields.compare_listed(query.fields, exchange.document, creates, mask))
+        return exchange
 
     def _placeholder_values(self, session: HttpSession, operation: OperationBody) -> PlaceholderValues:
         values = dict(super()._placeholder_values(session, operation))
@@ -98,10 +108,7 @@ class RecordOperations(StandardOperations):
                 return self._values_of_write("create", query.created, write)
             return self._values_of_write("update", read["key"], write)
 
-        def mask(text: str) -> str:
-            return session.masked_text(text.encode(errors="replace"))
-
-        FIELD_REPORT.note(self._fields.compare(query, exchange.document, value, values_of, mask))
+        FIELD_REPORT.note(self._fields.compare(query, exchange.document, value, values_of, partial(_masked, session)))
 
     def _is_of_this_run(self, value: object) -> bool:
         return type(value) is int and 0 <= value - self._offset < VALUES_PER_RUN
@@ -124,6 +131,10 @@ class RecordOperations(StandardOperations):
             return found
         why = f'{exchange.summary} has no ID at "{path}".'
         raise RequestMismatch(why, hint=_hint_for_id(exchange)) if is_preflight(operation) else Indeterminate(why)
+
+
+def _masked(session: HttpSession, text: str) -> str:
+    return session.masked_text(text.encode(errors="replace"))
 
 
 def _last_segment(url: str | None) -> str:

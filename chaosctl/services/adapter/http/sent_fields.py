@@ -12,7 +12,7 @@ looked for beside the anchor first, and then further out.
 """
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Container, Iterator
 from urllib.parse import parse_qsl
 
 from chaosctl.analysis.facts.values import hashable
@@ -117,6 +117,18 @@ def anchor_of_read(document: object, extract: str) -> Steps:
         return tuple(location.split(".")) if location else ()
     match = compile_jsonpath(location).match(document) if isinstance(document, dict | list) else None
     return tuple(map(str, match.parts)) if match else ()
+
+
+def anchors_in_list(document: object, values: Container[object]) -> Iterator[tuple[int, Steps]]:
+    """Yield each of these values wherever a page has it, with that place."""
+    pending: list[tuple[Steps, object]] = [((), document)]
+    while pending:
+        path, part = pending.pop()
+        if isinstance(part, dict | list):
+            children = part.items() if isinstance(part, dict) else enumerate(part)
+            pending += [((*path, str(step)), child) for step, child in children]
+        elif type(value := with_integers(part)) is int and value in values:
+            yield value, path
 
 
 def places_of(path: Steps, anchor: Steps, other_anchor: Steps) -> list[Steps]:

@@ -11,9 +11,10 @@ from random import Random
 import msgspec
 import pytest
 
+from chaosctl.analysis.checks.data_types.record_fields import FieldsKept
 from chaosctl.analysis.verdict.proofs import checks_with_proofs, proofs_in
 from chaosctl.experiment.placeholders import fill
-from chaosctl.recording.record_fields import FIELDS, FieldQuery
+from chaosctl.recording.record_fields import FIELDS, ChangedField, FieldQuery, FieldReport, FieldRole, ListedRecord
 from chaosctl.runner.workloads.record_fields import ComparedFields
 from chaosctl.services.adapter.http.options import RequestTemplate
 from chaosctl.services.adapter.http.record_fields import RecordFields
@@ -207,3 +208,21 @@ def test_a_prefix_proves_a_changed_field():
 def test_a_run_that_compared_no_field_proves_nothing():
     run = RecordingBuilder(workload="records").then("create", value=[1, 1], result=[1, 1, 5])
     assert run.then("read", value=[1, None], result=[1, 1]).check("fields-kept").result == "unknown"
+
+
+@pytest.mark.parametrize(
+    ("counts", "result"), [(["7", "7"], "pass"), (["7", "0"], "fail"), (["0", "0"], "pass"), (["7", None], "pass")]
+)
+def test_a_listed_field_is_wrong_only_after_a_list_had_it_as_sent(counts, result):
+    run = RecordingBuilder(workload="records").call("create", 1, 2, value=[5, 5], result=[5, 5, "id"])
+    run.call("read", 3, 4, value=[5, None], result=[5, 5])
+    for number in range(len(counts)):
+        run.call("list", 10 + 2 * number, 11 + 2 * number, result=[5])
+    recording = run.recording()
+    read, *lists = (row for row in recording.operations if row.type == "ok" and row.f != "create")
+    read.fields = FieldReport(roles={"count": FieldRole.KEPT})
+    for row, found in zip(lists, counts, strict=True):
+        row.fields = FieldReport(
+            listed=(ListedRecord(5, () if found == "7" else (ChangedField("count", "7", found),)),)
+        )
+    assert FieldsKept().judge(recording).result == result

@@ -110,3 +110,13 @@ def test_a_reply_has_only_the_changed_fields_and_no_secret(monkeypatch, key_pref
         reply = read(stored | {"pin": "HUNTER22", "name": "hunter22"})
     assert [field["name"] for field in reply[FIELDS]["changed"]] == ["pin", "name"]
     assert "hunter" not in json.dumps(reply).lower()
+
+
+def test_a_list_reports_only_the_queried_records_wherever_a_page_has_them():
+    page = {
+        "total": 3,
+        "data": [{"order": {"note": note, "count": count}} for note, count in (("5", 7), (6, 0), (8, 0))],
+    }
+    creates = {value: placeholders_of(value) for value in (5, 6, 9)}
+    listed = fields_of(ORDER).compare_listed(["count"], page, creates, str)
+    assert {each.created: [field.found for field in each.changed] for each in listed} == {5: [], 6: ["0"]}
