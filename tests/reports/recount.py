@@ -258,7 +258,7 @@ COUNTS = {
     "order sold twice": lambda run: run.sales_by(0).count(2),
     "unit oversold": lambda run: sum(max(0, sold - run.options["units"]) for sold in run.sales_by(1)),
     "read stale by more than (.*) s": Recount.outdated_stock,
-    "deleted key (?:came back|still returned)": Recount.keys_back,
+    "deleted key (?:came back|still returned by stale reads)": Recount.keys_back,
     "read stale": Recount.stale_reads,
     "acknowledged write lost": Recount.lost_writes,
     "acknowledged write kept only by the acknowledging node": Recount.lost_writes,

@@ -14,7 +14,7 @@ MISSED_WRITES: tuple[CountedAnomaly, ...] = (*MISSING_WRITES, "stale-reads")
 CAME_BACK = "came back"
 """The effect of a lost delete. Unlike other effects it is a verb, so it needs no "was" before it."""
 
-STILL_RETURNED = "still returned"
+STILL_RETURNED = "still returned by stale reads"
 """The effect of a lost delete whose value never left, as when a cache keeps it."""
 
 UNDONE_DELETE = (CAME_BACK, STILL_RETURNED)
