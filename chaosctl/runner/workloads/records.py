@@ -570,7 +570,8 @@ class Records(Workload):
             self._confirm(record)
 
     def _confirm(self, record: _Record) -> None:
-        if record.name in self._asked and not record.is_confirmed:
+        """Let clients delete a record, unless it must stay untouched."""
+        if record.name in self._asked and not record.is_confirmed and record.name not in self._untouched:
             record.is_confirmed = True
             self._confirmed.append(record)
 

@@ -210,3 +210,14 @@ def test_a_repeated_create_gets_one_read_and_no_second_read_back():
     assert (repeat.f, repeat.value) == ("create", create.value)
     assert workload.follow_up(repeat, "n1").f == "read"
     assert not workload.read_back()
+
+
+def test_only_the_reads_of_all_records_reach_an_untouched_one():
+    workload, random = records(), Random(1)
+    name = acknowledge(workload, workload.create_untouched()).value[0]
+    acknowledge(workload, workload.read(name))
+    for _ in range(100):
+        for invocation in (workload.next(0, random), *workload.last_writes(3, random)):
+            assert acknowledge(workload, invocation).value[0] != name
+    assert name in workload.take_all_names()
+    assert [name, None] in [read.value for read in workload.final()]
