@@ -29,7 +29,11 @@ def test_the_screen_says_whether_a_planted_bug_needs_a_fault(on_processes, name)
     assert ("No fault was needed" in answer) == (not bug.needs_restart)
     if bug.needs_restart:
         check, finding = next(iter(failed_checks(run).items()))
-        restart = onset_of(finding, run.recording).faults[-1].row
+        assert run.controls[0].checks[check] != "fail"
+        onset = onset_of(finding, run.recording)
+        if "deletes=later" in bug.habits:  # A 202 may take effect at any time, so only the end proves its loss.
+            assert onset.shown_ns is None
+            return
+        restart = onset.faults[-1].row
         assert restart.is_crash_start
         assert restart.name in answer
-        assert run.controls[0].checks[check] != "fail"
