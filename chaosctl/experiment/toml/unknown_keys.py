@@ -146,6 +146,8 @@ class UnknownKeys:
                 models_by_table.setdefault(path, []).append(model)
         if self.root is not Experiment:  # The loader has written out this short form as one of `system.services`.
             models_by_table.pop(_SERVICE, None)
+        if "release" not in self.data:  # It shares `start` and `folder` with a service, where they are then meant.
+            models_by_table.pop(("release",), None)
         return {path: _keys_of(models) for path, models in models_by_table.items()} | dict(self.open_tables)
 
     def _subject_models(self) -> list[type[Experiment]]:
