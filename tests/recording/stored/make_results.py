@@ -79,6 +79,7 @@ def main(chaosctl: Path, archive: Path) -> None:
         folder = Path(work)
         _run_commands(chaosctl, folder)
         neutral_paths = {work: "/project", str(chaosctl.parents[2]): "/chaosctl", sys.base_prefix: "/python"}
+        neutral_paths[f"{tempfile.gettempdir()}/chaosctl-private"] = "/private"
         _remove_paths(folder / "results", neutral_paths)
         packed.add(folder / "results", "results", filter=_without_owner)
 
