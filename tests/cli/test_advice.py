@@ -44,6 +44,7 @@ PRINTED_BY = COMMAND_FILES | {
     "search/explore.py": "explore",
     "search/verify/": "verify",
     "runner/planning.py": "run",  # It records the options of a run.
+    "runner/workspace.py": "run",
     "applications/plan/": "explore",
     "applications/search/": "explore",
     "search/pool/dask.py": "sweep explore compare",
@@ -55,10 +56,11 @@ FILES_WITH_FOREIGN_OPTIONS = (
     "services/compose/starter.py",
     "experiment/starter.py",
     "runner/data_folders/",
+    "runner/revision.py",
     "services/",
     "pytest_plugin.py",
 )
-"""Their options belong to servers, example services, curl, Docker and pytest."""
+"""Their options belong to servers, example services, curl, git, Docker and pytest."""
 
 
 def find_messages(node):

@@ -244,7 +244,8 @@ def test_the_count_of_requests_includes_every_write_that_is_counted_as_lost(simu
 
 
 def test_what_only_a_standby_lacks_is_not_counted_as_lost(store):
-    builder = RunBuilder(3, pattern="", workload="g-set", end_ms=5000, leader_event=None, subject_kind="service")
+    service = {"subject_kind": "service", "paging": "none"}
+    builder = RunBuilder(3, pattern="", workload="g-set", end_ms=5000, leader_event=None, **service)
     for element in range(10):
         builder.call(100 + 10 * element, 5, node="n1", f="add", value=element)
     for number, (node, size) in enumerate([("n1", 8), ("n2", 8), ("n3", 5)]):

@@ -89,7 +89,7 @@ def test_the_first_entries_are_drawn_even_if_the_page_has_no_room_for_their_time
     open_page, store, monkeypatch, subject_kind
 ):
     monkeypatch.setattr(log, "MAX_ROWS", 40)
-    browser = open_page(store(with_lost_additions(150, subject_kind=subject_kind)))
+    browser = open_page(store(with_lost_additions(150, subject_kind=subject_kind, paging="none")))
     for number in (0, 99):
         button = browser.find_element(By.CSS_SELECTOR, f"#lost-writes-{number + 1} button")
         button.send_keys(Keys.ENTER)

@@ -23,6 +23,7 @@ from chaosctl.recording.migration.baselines import BASELINE_FORMAT
 from chaosctl.reports.screen.baseline import brief_text
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.run import run_in_simulation
+from chaosctl.runner.workspace import Workspace
 from chaosctl.search.baselines import real, simulated
 from chaosctl.search.baselines.definitions import redefined
 from chaosctl.search.baselines.experiment_edits import (
@@ -174,7 +175,7 @@ def test_an_old_real_baseline_shows_a_regression_of_the_metrics_that_it_keeps(le
 
 @pytest.mark.thorough
 def test_an_old_real_baseline_fits_its_experiment_unless_the_default_plan_has_changed():
-    job = prepare(["real.toml"], [], Path("results"), save=False)["real.toml"]
+    job = prepare(["real.toml"], [], Path("results"), Workspace(), save=False)["real.toml"]
     why_not, edits = edited_conditions(job.saved.conditions, job.experiment)
     assert why_not == OTHER_DEFAULT_PLAN or (why_not, edits) == ("", [])
 
