@@ -30,13 +30,15 @@ from chaosctl.support.grouping import grouped
 RecordAtNode = tuple[int, str]
 
 
-def after_reading_all(parts: Parts[ServiceExperiment], recovery: Recovery, wait: Wait) -> Wait:
+def after_reading_all(
+    parts: Parts[ServiceExperiment], recovery: Recovery, wait: Wait, new_nodes: Collection[str] = ()
+) -> Wait:
     """Return a `Wait` that reads every record before it calls `wait`. A stall of the reads counts for both."""
 
     async def read_and_wait(timeout_ns: int) -> list[UnavailableOperation]:
         await parts.clock.wait_while(parts.members.is_any_starting, timeout_ns=parts.members.init_timeout_ns)
         start_ns = parts.clock.now_ns()
-        stalled_ns = await read_all_records(parts, recovery, timeout_ns)
+        stalled_ns = await read_all_records(parts, recovery, timeout_ns, new_nodes)
         recovery.own_wait_ns += parts.clock.now_ns() - start_ns - stalled_ns
         parts.journal.activity.wait_for(recovery.describe_missing, timeout_ns)
         return await wait(max(0, timeout_ns - stalled_ns))
@@ -44,25 +46,36 @@ def after_reading_all(parts: Parts[ServiceExperiment], recovery: Recovery, wait:
     return read_and_wait
 
 
-async def read_all_records(parts: Parts[ServiceExperiment], recovery: Recovery, timeout_ns: int) -> int:
-    """Read the records, if there are any. Give up after a stall of half the timeout, and return its length, or 0."""
+async def read_all_records(
+    parts: Parts[ServiceExperiment], recovery: Recovery, timeout_ns: int, new_nodes: Collection[str] = ()
+) -> int:
+    """Read the records, if there are any. Give up after a stall of half the timeout, and return its length, or 0.
+
+    The `new_nodes` read last. Otherwise they may fill a shared cache, which hides that the others cannot read a record.
+    """
     if not isinstance(parts.workload, Records):
         return 0
     parts.journal.activity.wait_for("the reads of all records")
-    return await _Sweep(parts, recovery, parts.workload).run(patience_ns=timeout_ns // 2)
+    old_nodes = [node for node in parts.workload.nodes if node not in new_nodes]
+    for nodes in (old_nodes, [node for node in parts.workload.nodes if node in new_nodes]):
+        if nodes and (stalled_ns := await _Sweep(parts, recovery, parts.workload, nodes).run(timeout_ns // 2)):
+            return stalled_ns
+    return 0
 
 
 class _Sweep:
-    """One reading of all records."""
+    """One reading of all records at some nodes."""
 
-    def __init__(self, parts: Parts[ServiceExperiment], recovery: Recovery, workload: Records) -> None:
+    def __init__(
+        self, parts: Parts[ServiceExperiment], recovery: Recovery, workload: Records, nodes: list[str]
+    ) -> None:
         self._parts = parts
         self._clock = parts.clock
         self._health = recovery.health
         self._workload = workload
         self._start_ns = self._progress_ns = parts.clock.now_ns()
-        nodes = [node for node in workload.nodes if parts.members.is_live(node)]
-        self._error_counts = {(name, node): 0 for name in workload.take_all_names() for node in nodes}
+        live_nodes = list(filter(parts.members.is_live, nodes))
+        self._error_counts = {(name, node): 0 for name in workload.take_all_names() for node in live_nodes}
         """The reads that have yet to succeed."""
         self._served: dict[str, int] = {}
         """For each node, the last record that it has served."""

@@ -63,7 +63,7 @@ class Rollout:
         failover = FailoverWait(parts, knows_leader=leaders.are_tested)
         self._faults = StepFaults(parts, schedule, self._load, leaders, majority, failover)
         self._checkpoints = Checkpoints(parts, recovery.random)
-        self._read_all_and_wait = after_reading_all(parts, recovery, self._wait_until_served)
+        self._read_all_and_wait = partial(after_reading_all, parts, recovery, self._wait_until_served)
         self._read_all = partial(read_all_records, parts, recovery)
         self._due_faults = [fault for stage in self._stages for fault in stage.faults]
         self._step_name = ""
@@ -92,10 +92,10 @@ class Rollout:
             if why_over := await self._act(fault):
                 return why_over
             if fault is not stage.faults[-1]:
-                await self._recover()
+                await self._recover(stage)
         await self._send_load(stage)
         if stage.faults:
-            await self._recover()
+            await self._recover(stage)
         else:
             await self._load.warm_up()
             await self._read_all(self._recovery.timeout_ns)
@@ -155,11 +155,11 @@ class Rollout:
 
     # The recovery.
 
-    async def _recover(self) -> None:
+    async def _recover(self, stage: PlannedStage) -> None:
         recovery = self._recovery
         self._journal.activity.wait_for(recovery.describe_missing, recovery.timeout_ns)
         self._is_failing = False
-        has_recovered = await recovery.after_fault(self._read_all_and_wait) and not self._is_failing
+        has_recovered = await recovery.after_fault(self._read_all_and_wait(stage.new_nodes)) and not self._is_failing
         self._journal.event(StepEnded, fault=self._step_name, has_recovered=has_recovered, number=self._step_number)
 
     async def _wait_until_served(self, timeout_ns: int) -> list[UnavailableOperation]:

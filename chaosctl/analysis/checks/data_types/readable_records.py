@@ -4,6 +4,7 @@ from msgspec.structs import replace
 
 from chaosctl.analysis.checks.check import Check, Timing
 from chaosctl.analysis.checks.evidence import count_text, key_name, operation_evidence
+from chaosctl.analysis.facts.error_responses import is_error_response
 from chaosctl.analysis.facts.phases import fault_periods
 from chaosctl.analysis.facts.records import RecordHistory
 from chaosctl.analysis.facts.stages import stage_at, version_at
@@ -54,7 +55,8 @@ class StaysReadable(Check):
 def describe_first_error(recording: Recording) -> str:
     """Return the sentence that says where a violation first showed, and quotes the response."""
     errors = next(iter(unreadable_records(recording)[0].unreadable.values()))
-    error = errors[0]
+    # Some servers close a connection after a 500, so the first error may be only a reset.
+    error = next((call for call in errors if is_error_response(call.last)), errors[0])
     place = f'In the stage "{stage_at(recording, error.ended_ns)}", ' if _is_release(recording) else ""
     return as_sentence(f"{place}{error.node} kept failing: {shorten(error.last.error_description, MAX_ERROR_CHARS)}")
 
