@@ -212,13 +212,18 @@ def crowded_out(recording: Recording) -> set[int]:
     limited = [call for call in _all_calls(recording) if call.last.retry_after]
     if not limited:
         return set()
+    explained = _explained_by_own_calls(recording, [call.last for call in limited if not call.is_own])
+    return {call.invoked.index for call in limited if call.is_own or call.last.index in explained}
+
+
+def _explained_by_own_calls(recording: Recording, limited: list[Operation]) -> set[int]:
+    """Return the indexes of those clients' responses with 429 for which chaosctl's own requests had used the quota."""
     rows = find_crowded_out(
-        limited=[call.last for call in limited if not call.is_own],
+        limited=limited,
         accepted=(call.last for call in _all_calls(recording) if call.is_own and call.has_result),
         fault_starts_ns=[row.time for row in recording.faults if row.phase == "applied"],
     )
-    explained = {row.index for row in rows}
-    return {call.invoked.index for call in limited if call.is_own or call.last.index in explained}
+    return {row.index for row in rows}
 
 
 def permanently_rejected(recording: Recording) -> dict[tuple[str, str], int]:

@@ -130,10 +130,7 @@ class _Key:
         self._changes = [call for call in calls if call.verb != "read" and call.outcome != "fail"]
         self._deletes = [call for call in self._changes if call.verb == "delete"]
         self._delete_sent_index = min((call.invoked.index for call in self._deletes), default=END_OF_TIME)
-        done = [call for call in self._changes if call.outcome == "ok" and not call.is_deferred]
-        if any(call.is_deferred for call in self._changes):
-            done += [call for call in calls if call.verb == "read" and call.outcome == "ok" and not self._is_miss(call)]
-        self._changed_index = min((call.last.index for call in done), default=END_OF_TIME)
+        self._changed_index = min((call.last.index for call in self._proofs_of_change()), default=END_OF_TIME)
 
     def rows(self) -> Iterator[Operation]:
         for call in self._calls:
@@ -145,6 +142,14 @@ class _Key:
                 yield from self._rows_of_cas(call)
             else:
                 yield from call.rows
+
+    def _proofs_of_change(self) -> list[Call]:
+        """Return the calls after which the key has certainly changed. Only a read proves that of a deferred write."""
+        proofs = [call for call in self._changes if call.outcome == "ok" and not call.is_deferred]
+        if any(call.is_deferred for call in self._changes):
+            reads = [call for call in self._calls if call.verb == "read" and call.outcome == "ok"]
+            proofs += [read for read in reads if not self._is_miss(read)]
+        return proofs
 
     def _is_miss(self, call: Call) -> bool:
         if call.verb == "delete":

@@ -96,11 +96,14 @@ def _name_faults(recording: Recording, faults: tuple[FaultPeriod, ...]) -> str:
     step_names = [step.end.fault for step in steps]
     main = next((fault for fault in reversed(faults) if fault.row.name in step_names), faults[-1])
     description = describe_fault(main, recording)
+    is_only_name = description == main.row.name
+    details = [describe_point(fault.row.point) for fault in faults if fault.row.point]
     if _is_plan(recording):
         text = f"the step {next(iter(step_names), main.row.name)}"
-        details = [] if description == main.row.name else [description]
+        if not is_only_name:
+            details.insert(0, description)
+    elif is_only_name:
+        text = f"the fault {description}"
     else:
-        text = f"the fault {description}" if description == main.row.name else description
-        details = []
-    details += [describe_point(fault.row.point) for fault in faults if fault.row.point]
+        text = description
     return f"{text} ({'; '.join(details)})" if details else text

@@ -73,9 +73,7 @@ def find_outage(recording: Recording) -> CheckResult | None:
     ]
 
     is_broken = recording.info.subject_kind == "service" and _is_broken(recording, outage)
-    advice = _rate_limit_advice(outage) or _capacity_advice(recording, outage) or _damage_advice(recording, outage)
-    if not is_broken:
-        advice = advice or _tight_timeout_advice(recording) or _overload_advice(recording)
+    advice = _advice_on_experiment(recording, outage, is_broken=is_broken)
     restart = _effect_of_restart(recording, outage)
     undecided = untested(why, *evidence).with_detail(restart)
     if advice:
@@ -106,6 +104,14 @@ def find_outage(recording: Recording) -> CheckResult | None:
     # keeps refusing or exiting gets no advice to wait.
     may_recover = may_need_longer and worst.symptom in ("fails", "unsettled")
     return finding.with_advice(longer_recovery_advice(outage.timeout_ns).text) if may_recover else finding
+
+
+def _advice_on_experiment(recording: Recording, outage: NotRecovered, *, is_broken: bool) -> Advice | str | None:
+    """Return what to change if the experiment may be to blame for the outage. No load explains a broken service."""
+    advice = _rate_limit_advice(outage) or _capacity_advice(recording, outage) or _damage_advice(recording, outage)
+    if advice or is_broken:
+        return advice
+    return _tight_timeout_advice(recording) or _overload_advice(recording)
 
 
 def _is_broken(recording: Recording, outage: NotRecovered) -> bool:
