@@ -147,6 +147,17 @@ class Example:
 
 
 EXAMPLES = {
+    "api": Example(
+        "api",
+        ("api.py", "migrate.py", "openapi.json", "api.toml", "keys-in-database.toml"),
+        "In this API, a retry that reaches the other replica makes a second order.\n"
+        "  It needs:      PostgreSQL, and its Python driver psycopg.\n"
+        "  Find the bug:  chaosctl run api.toml\n"
+        "  The fix:       keys-in-database.toml starts the API with --keys-in-database.\n"
+        "  Test the fix:  chaosctl run keys-in-database.toml",
+        gate="keys-in-database.toml",
+        needs_drivers=True,
+    ),
     "records": Example(
         "notes",
         ("notes.py", "notes.toml", "log-deletes.toml"),
