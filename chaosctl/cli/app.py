@@ -28,6 +28,7 @@ COMMAND_GROUPS = {
         "list": CommandEntry("listing:list_", "A topic: show its experiments, patterns, faults or metrics."),
         "new": CommandEntry("new:new", "A template: write an experiment or a program to start from."),
         "validate": CommandEntry("validate:validate", "An experiment file: report its errors without running it."),
+        "preflight": CommandEntry("preflight:preflight", "Your service: try each of its operations, without faults."),
         "play": CommandEntry("play:play", "A built-in cluster: break it by hand in the browser."),
     },
     "Run your service, a real server or a built-in pattern": {

@@ -35,6 +35,7 @@ from chaosctl.services.adapter.http.tokens import tokens_in
 from chaosctl.services.adapter.limits import TooLarge
 from chaosctl.services.adapter.notices import NOTICES
 from chaosctl.services.adapter.shared_state import SharedState
+from chaosctl.services.adapter.transcript import TRANSCRIPT
 from chaosctl.services.servers.system import Indeterminate, Rejected
 from chaosctl.support.masking import TokenMask, mask_bytes
 
@@ -319,7 +320,9 @@ class HttpSession:
     ) -> Exchange:
         """Return an exchange whose errors show only the body of a rejection, because any other may hold a secret."""
         answer = self.describe(response) if response.status >= HTTPStatus.BAD_REQUEST else f"status {response.status}"
-        summary = f"{toml_key}: {self.describe_request(request, self._node_values, received)}: {answer}"
+        exchanged = f"{self.describe_request(request, self._node_values, received)}: {answer}"
+        TRANSCRIPT.note(toml_key.removeprefix(f"{self._options.table}."), response.status, lambda: exchanged)
+        summary = f"{toml_key}: {exchanged}"
         return Exchange(request, self._node_values, response, parse_body(response.body), lambda: summary)
 
     def _quote(self, body: bytes) -> str:
