@@ -7,7 +7,7 @@ Whether another order of the writes explains one is for the check `fields-kept` 
 
 import json
 import threading
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from os.path import commonprefix
 
 from chaosctl.experiment.placeholders import PlaceholderValues
@@ -39,15 +39,27 @@ HIDDEN = "(hidden)"
 class RecordFields:
     """The fields of a service's records, as its `create`, `read` and `update` describe them."""
 
-    def __init__(self, create: RequestTemplate, read: RequestTemplate, update: RequestTemplate | None) -> None:
+    def __init__(
+        self,
+        create: RequestTemplate,
+        read: RequestTemplate,
+        update: RequestTemplate | None,
+        setup_names: Sequence[str] = (),
+    ) -> None:
         self._read = read
         self._update_method = update.method if update else ""
-        self._create = SentFields(create)
-        self._update = SentFields(update or RequestTemplate("", ""))
+        self._create = SentFields(create, setup_names)
+        self._update = SentFields(update or RequestTemplate("", ""), setup_names)
         self._anchor = self._create.anchor(like=anchor_of_read(None, read.extract))
         self._update_anchor = self._update.anchor(like=self._anchor)
         self._paths = {name_of(path): path for path in self._create.paths}
         self._update_paths = {path: self._path_in_update(path) for path in self._create.paths}
+        self.made_from_setup = {
+            name
+            for name, path in self._paths.items()
+            if path in self._create.of_setup or self._update_paths[path] in self._update.of_setup
+        }
+        """The names of the fields in which a write sends a value of the setup."""
 
     def compare(
         self,

@@ -5,7 +5,6 @@ An ID goes back to the service exactly as it came: the text "7" does not become 
 
 from functools import partial
 from hashlib import blake2b
-from urllib.parse import unquote
 from uuid import UUID
 
 import msgspec
@@ -14,7 +13,7 @@ from chaosctl.experiment.placeholders import PlaceholderValues
 from chaosctl.recording.record_fields import FIELDS, FieldQuery, ListQuery
 from chaosctl.services.adapter.http import doubts
 from chaosctl.services.adapter.http.exchange import Exchange, RequestMismatch
-from chaosctl.services.adapter.http.json_paths import WHOLE_BODY, header_named_by, is_id, suggest_path, verbatim_at
+from chaosctl.services.adapter.http.json_paths import header_named_by, hint_for_id, is_id, last_segment, verbatim_at
 from chaosctl.services.adapter.http.operations import (
     KEYS_PER_PREFIX,
     OperationBody,
@@ -25,6 +24,7 @@ from chaosctl.services.adapter.http.options import HttpOptions, RequestTemplate
 from chaosctl.services.adapter.http.preflight import Expectation, is_preflight
 from chaosctl.services.adapter.http.record_fields import FIELD_REPORT, RecordFields
 from chaosctl.services.adapter.http.session import HttpSession
+from chaosctl.services.adapter.http.setup_values import SharedValues
 from chaosctl.services.adapter.http.statuses import NO_SUCH_RESOURCE_STATUSES
 from chaosctl.services.servers.system import Indeterminate
 
@@ -45,15 +45,19 @@ class RecordOperations(StandardOperations):
             read = msgspec.structs.replace(read, missing=list(map(int, NO_SUCH_RESOURCE_STATUSES)))
         super().__init__(msgspec.structs.replace(options, operations=options.operations | {"read": read}))
         self._offset = options.key_prefix * KEYS_PER_PREFIX
-        self._fields = RecordFields(options.operations["create"], read, options.operations.get("update"))
+        self._fields = RecordFields(
+            options.operations["create"], read, options.operations.get("update"), options.setup_names
+        )
 
     def send(self, session: HttpSession, operation: OperationBody, page: RequestTemplate | None = None) -> Exchange:
         exchange = super().send(session, operation, page)
         if operation["type"] == "list" and FIELDS in operation and exchange.response.is_2xx:
             query = msgspec.convert(operation[FIELDS], ListQuery)
-            creates = {created: self._values_of_write("create", created, created) for created in query.records}
+            setup = session.setup_values.current()
+            creates = {each: setup.by_name | self._values_of_write("create", each, each) for each in query.records}
+            names = [name for name in query.fields if self._is_comparable(name, setup)]
             mask = partial(_masked, session)
-            FIELD_REPORT.note_page(self._fields.compare_listed(query.fields, exchange.document, creates, mask))
+            FIELD_REPORT.note_page(self._fields.compare_listed(names, exchange.document, creates, mask))
         return exchange
 
     def _placeholder_values(self, session: HttpSession, operation: OperationBody) -> PlaceholderValues:
@@ -102,13 +106,21 @@ class RecordOperations(StandardOperations):
 
     def _compare_fields(self, session: HttpSession, read: OperationBody, exchange: Exchange, value: int) -> None:
         query = msgspec.convert(read[FIELDS], FieldQuery)
+        setup = session.setup_values.current()
+        if query.roles:
+            roles = {name: role for name, role in query.roles.items() if self._is_comparable(name, setup)}
+            query = msgspec.structs.replace(query, roles=roles)
 
         def values_of(write: int) -> PlaceholderValues:
             if write == query.created:
-                return self._values_of_write("create", query.created, write)
-            return self._values_of_write("update", read["key"], write)
+                return setup.by_name | self._values_of_write("create", query.created, write)
+            return setup.by_name | self._values_of_write("update", read["key"], write)
 
         FIELD_REPORT.note(self._fields.compare(query, exchange.document, value, values_of, partial(_masked, session)))
+
+    def _is_comparable(self, field: str, setup: SharedValues) -> bool:
+        """Once a repeated setup has changed its values, we cannot tell which of them a write has sent."""
+        return not (setup.have_changed and field in self._fields.made_from_setup)
 
     def _is_of_this_run(self, value: object) -> bool:
         return type(value) is int and 0 <= value - self._offset < VALUES_PER_RUN
@@ -126,26 +138,13 @@ class RecordOperations(StandardOperations):
         if not path:
             return exchange.values["key"]
 
-        found = _last_segment(exchange.response.header(header)) if header else verbatim_at(exchange.document, path)
+        found = last_segment(exchange.response.header(header)) if header else verbatim_at(exchange.document, path)
         if is_id(found) and found != "":
             return found
         why = f'{exchange.summary} has no ID at "{path}".'
-        raise RequestMismatch(why, hint=_hint_for_id(exchange)) if is_preflight(operation) else Indeterminate(why)
+        hint = hint_for_id(exchange.document, path, exchange.response.location)
+        raise RequestMismatch(why, hint=hint) if is_preflight(operation) else Indeterminate(why)
 
 
 def _masked(session: HttpSession, text: str) -> str:
     return session.masked_text(text.encode(errors="replace"))
-
-
-def _last_segment(url: str | None) -> str:
-    """Return the last segment of a URL's path: "a b" for "/notes/a%20b/?view=full"."""
-    path = (url or "").partition("#")[0].partition("?")[0]
-    return unquote(path.rstrip("/").rpartition("/")[2])
-
-
-def _hint_for_id(exchange: Exchange) -> str:
-    if exchange.document and is_id(exchange.document):
-        return f' If the whole body is the ID, write extract = "{WHOLE_BODY}".'
-    if hint := suggest_path(exchange.document, exchange.request.extract, is_id):
-        return hint
-    return ' Did you mean extract = "header:Location"?' if exchange.response.location else ""

@@ -12,7 +12,7 @@ looked for beside the anchor first, and then further out.
 """
 
 from collections import Counter
-from collections.abc import Container, Iterator
+from collections.abc import Container, Iterator, Sequence
 from urllib.parse import parse_qsl
 
 from chaosctl.analysis.facts.values import hashable
@@ -38,17 +38,21 @@ SAMPLE = {"value": 1, "id": 2, "key": 3}
 class SentFields:
     """The fields in the body of `create` or `update`."""
 
-    def __init__(self, request: RequestTemplate) -> None:
+    def __init__(self, request: RequestTemplate, setup_names: Sequence[str] = ()) -> None:
         self._request = request
         names = {match["name"] for match in placeholders(request.body)}
-        self._others = dict.fromkeys(names - SAMPLE.keys(), 4)
+        unknown_names = names - SAMPLE.keys() - set(setup_names)
+        # Each value of the setup has a sample of its own, because an update may send another one than the create.
+        self._others = dict.fromkeys(unknown_names, 4) | {name: 10 + index for index, name in enumerate(setup_names)}
         sample = self.body(SAMPLE)
         self.paths = list(dict.fromkeys(_paths_in(sample)))
         self.of_value = self._changed_by({"value": 5})
         """The fields that are made from `{value}`."""
         self.varying = self._changed_by({"value": 5, "id": 6, "key": 8})
         """Those that may differ from one write to the next."""
-        self.unknown = self._changed_by(dict.fromkeys(self._others, 7))
+        self.of_setup = self._changed_by(dict.fromkeys(setup_names, 9))
+        """Those that are made from a value of the setup."""
+        self.unknown = self._changed_by(dict.fromkeys(unknown_names, 7))
         """Those that depend on the node, the login or a cookie."""
 
     def body(self, values: PlaceholderValues) -> object:

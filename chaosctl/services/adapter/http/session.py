@@ -11,6 +11,7 @@ We only follow the redirects 307 and 308, and only to the places that `redirects
 """
 
 import socket
+from base64 import b64encode
 from collections.abc import Callable, Container
 from contextlib import closing
 from functools import partial
@@ -30,6 +31,7 @@ from chaosctl.services.adapter.http.logins import ClientState, Credentials, Issu
 from chaosctl.services.adapter.http.messages import RelayedRequest, Response
 from chaosctl.services.adapter.http.options import HttpOptions, NodeAddress, RequestTemplate
 from chaosctl.services.adapter.http.redirects import Redirects, stop_at_secret
+from chaosctl.services.adapter.http.setup_values import SetupValues, extracted_value
 from chaosctl.services.adapter.http.statuses import LOGIN_REQUIRED_STATUSES, REDIRECT_STATUSES
 from chaosctl.services.adapter.http.tokens import tokens_in
 from chaosctl.services.adapter.limits import TooLarge
@@ -85,6 +87,7 @@ class HttpSession:
         self._redirects = Redirects([self._address, *options.node_addresses], options.allowed)
 
         self._state = SharedState(options.shared_file, ClientState())
+        self.setup_values = SetupValues(options)
         self._login = NodeLogin(self._node, self._state, self._log_in, timeout_s)
         self._ended_login_id = ""
         self._cookies_in_headers = cookie_names(options.headers)
@@ -137,24 +140,42 @@ class HttpSession:
             return response
 
         if may_log_in:
-            return self._with_logins(attempt, request, self._node_values)
-        return attempt(self._node_values, self._login.current())
+            return self._with_logins(attempt, request, self.values())
+        return attempt(self.values(), self._login.current())
 
     def close(self) -> None:
         """Close the idle connections. The session stays usable."""
         self._client.close()
         self._relay_client.close()
 
+    # The values of the setup
+
+    def values(self) -> dict[str, object]:
+        """Return the values of the node, and those that the setup has extracted so far."""
+        return self._node_values | self.setup_values.current().by_name
+
+    def keep_setup_value(self, toml_key: str, request: RequestTemplate, response: Response) -> None:
+        """Give later requests the value in the response to a setup request. Raises RequestMismatch if it has none."""
+        secrets = tokens_in(response)
+        self._keep_secret(secrets)  # First, because an error quotes the response.
+        values = self.values()
+        summary = f"{toml_key}: {self.describe_request(request, values)}: {self.describe(response)}"
+        value = extracted_value(Exchange(request, values, response, parse_body(response.body), lambda: summary))
+        if isinstance(value, str) and request.name in self._options.credential_names:
+            secrets.append(value)
+            self._keep_secret(secrets)
+        self.setup_values.add(request.name, value, secrets)
+
     # The login
 
     def logged_in_values(self) -> dict[str, object]:
-        """Return the node's values with `{token}`, after a login if there is none. Raises Rejected."""
+        """Return the `values` with `{token}`, after a login if there is none. Raises Rejected."""
         if self._options.login is None:
-            return self._node_values
+            return self.values()
         login = self._login.current()
         if login is None or login.id == self._ended_login_id:
             login = self._login.replace(login, may_borrow=True)
-        return self._node_values | {"token": login.token}
+        return self.values() | {"token": login.token}
 
     def _with_logins(
         self,
@@ -205,7 +226,7 @@ class HttpSession:
         try:
             of_page = self._open_login_page(request, sent.cookies)
             jar = with_cookies(sent.cookies, of_page)
-            response, of_form = self._send_with(self._client, request, self._node_values, jar, MAX_REDIRECTS)
+            response, of_form = self._send_with(self._client, request, self.values(), jar, MAX_REDIRECTS)
             received = of_page + of_form
             self._mask_in_errors(received)
             secrets = tokens_in(response) if response.status < HTTPStatus.BAD_REQUEST else []
@@ -233,7 +254,7 @@ class HttpSession:
         if login.method == "GET" or not self._cookies_used_by(login):
             return ()
         page = RequestTemplate("GET", login.path)
-        _response, received = self._send_with(self._client, page, self._node_values, jar, MAX_REDIRECTS)
+        _response, received = self._send_with(self._client, page, self.values(), jar, MAX_REDIRECTS)
         return received
 
     def _token_in(self, exchange: Exchange) -> str:
@@ -296,6 +317,8 @@ class HttpSession:
         for login in self._state.read().logins:  # Also those of other nodes, and from before our restart.
             for secret in login.secrets:
                 self._tokens.add(secret)
+        for secret in self.setup_values.current().secrets:
+            self._tokens.add(secret)
         return self._tokens.apply(mask_bytes(data))
 
     def describe(self, response: Response) -> str:
@@ -312,7 +335,8 @@ class HttpSession:
     def describe_request(self, request: RequestTemplate, values: PlaceholderValues, received: Jar = ()) -> str:
         """Return the method, the path and the start of the body. Headers are left out, because they hold logins."""
         body = request.render_body({**values, "token": "***"})  # `_quote` would miss a token that is encoded.
-        text = f"{request.method} {request.render_path(values)} {self._quote(body or b'')}".rstrip()
+        path = self.masked_text(request.render_path(values).encode())
+        text = f"{request.method} {path} {self._quote(body or b'')}".rstrip()
         return text + self._lacking_cookies_text(request, received)
 
     def secret_exchange(
@@ -320,10 +344,10 @@ class HttpSession:
     ) -> Exchange:
         """Return an exchange whose errors show only the body of a rejection, because any other may hold a secret."""
         answer = self.describe(response) if response.status >= HTTPStatus.BAD_REQUEST else f"status {response.status}"
-        exchanged = f"{self.describe_request(request, self._node_values, received)}: {answer}"
+        exchanged = f"{self.describe_request(request, self.values(), received)}: {answer}"
         TRANSCRIPT.note(toml_key.removeprefix(f"{self._options.table}."), response.status, lambda: exchanged)
         summary = f"{toml_key}: {exchanged}"
-        return Exchange(request, self._node_values, response, parse_body(response.body), lambda: summary)
+        return Exchange(request, self.values(), response, parse_body(response.body), lambda: summary)
 
     def _quote(self, body: bytes) -> str:
         """Return the start of a body in quotes and without secrets, or "" if it is empty."""
@@ -353,6 +377,16 @@ class HttpSession:
         self, client: HttpClient, request: RequestTemplate, values: PlaceholderValues, jar: Jar, max_redirects: int
     ) -> tuple[Response, Jar]:
         """Send a request and follow its redirects. Return the last response, and the cookies that the nodes set."""
+        self.setup_values.require_for(request)
+        try:
+            return self._send_and_follow(client, request, values, jar, max_redirects)
+        except (Rejected, Indeterminate) as error:  # It quotes the URL, which may have a secret of the setup.
+            error.args = (self.masked_text(str(error).encode(errors="replace")),)
+            raise
+
+    def _send_and_follow(
+        self, client: HttpClient, request: RequestTemplate, values: PlaceholderValues, jar: Jar, max_redirects: int
+    ) -> tuple[Response, Jar]:
         url = self._origin + request.render_path(values)
         headers, body = self._headers_and_body(request, values, self._cookie_values(request, jar, url))
 
@@ -404,6 +438,9 @@ class HttpSession:
         """Fill in a request. A cookie that does not exist leaves its header out, and is empty in the body."""
         headers = self._headers(request.headers, {**values, **cookie_values})
         in_body = {}
+        if self._options.setup_names and isinstance(request.body, str) and _is_form(headers):
+            known = values.keys() & self._options.setup_names
+            in_body = {name: quote(as_text(values[name]), safe="") for name in known}
         for name in request.cookies_in_body:
             value = cookie_values.get(f"{COOKIE}:{name}", "")
             in_body[f"{COOKIE}:{name}"] = quote(value, safe="") if _is_form(headers) else value
@@ -418,10 +455,17 @@ class HttpSession:
         For example, the login itself is sent without `Authorization = "Bearer {token}"`.
         """
         headers = {}
+        if (basic_auth := self._options.basic_auth) and _can_fill(list(basic_auth), values):
+            credentials = ":".join(fill_text(part, values) for part in basic_auth)  # RFC 7617, 2.
+            headers["Authorization"] = f"Basic {b64encode(credentials.encode()).decode()}"
         for name, template in (self._options.headers | request_headers).items():
-            if all(match["name"] in values for match in placeholders(template)):
+            if _can_fill(template, values):
                 headers[name] = fill_text(template, values)
         return headers
+
+
+def _can_fill(template: object, values: PlaceholderValues) -> bool:
+    return all(match["name"] in values for match in placeholders(template))
 
 
 def _is_form(headers: dict[str, str]) -> bool:
