@@ -26,6 +26,8 @@ INSTALLS = "installs chaosctl, as CI itself has done"
 NOT_RUN = {
     "sudo apt-get update && sudo apt-get install -y fuse3": "changes the machine",
     "apt-get update && apt-get install -y fuse3 e2fsprogs": "changes the machine",
+    "sudo apt-get update && sudo apt-get install -y postgresql": "changes the machine",
+    "pip install -r requirements.txt": "needs the repository of the reader",
     "make demo": "has a test of its own",
     "make test": "is what runs this test",
     "chaosctl run --simulate split-brain-played.toml": "needs a player; tests/play/test_page.py is one",

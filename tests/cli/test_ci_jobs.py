@@ -8,6 +8,7 @@ import re
 import shlex
 import subprocess
 import sys
+import tomllib
 from pathlib import Path
 
 import pytest
@@ -27,7 +28,7 @@ OFFLINE_PIP = {"PIP_NO_INDEX": "1", "PIP_NO_DEPS": "1", "PIP_IGNORE_INSTALLED": 
 
 
 def inputs_on(page):
-    """Return what the job on a page passes to our action."""
+    """Return what each job on a page passes to our action."""
 
     def find(node):
         if isinstance(node, dict) and node.get("uses") == "OWNER/chaosctl@main":
@@ -36,9 +37,10 @@ def inputs_on(page):
             for child in node.values() if isinstance(node, dict) else node:
                 yield from find(child)
 
-    [inputs] = find(yaml_blocks(page))
-    assert {"experiments"} <= inputs.keys() <= ACTION["inputs"].keys()
-    return inputs
+    jobs = list(find(yaml_blocks(page)))
+    for inputs in jobs:
+        assert {"experiments"} <= inputs.keys() <= ACTION["inputs"].keys()
+    return jobs
 
 
 def run_action(inputs, project, temporary):
@@ -89,7 +91,7 @@ def write_experiments(folder):
 @pytest.mark.conformance
 @pytest.mark.processes
 def test_the_github_job_fails_on_a_regression_and_still_uploads_the_reports(tmp_path):
-    inputs = inputs_on(PAGE) | {"options": "--simulate\n--set description=$(>injected)"}
+    inputs = inputs_on(PAGE)[0] | {"options": "--simulate\n--set description=$(>injected)"}
     project = tmp_path / "their project"
     write_experiments(project / inputs["experiments"])
 
@@ -141,8 +143,10 @@ def test_every_action_runs_on_node_24():
             assert int(version) >= first_versions[action], (file.name, action)
 
 
-def test_the_page_has_a_valid_job_and_every_input():
-    inputs_on(PAGE)
+def test_the_page_has_valid_jobs_and_every_input():
+    _, with_database = inputs_on(PAGE)
+    extras = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))["project"]["optional-dependencies"]
+    assert any(requirement.startswith("psycopg") for requirement in extras[with_database["extras"]])
     assert [name for name in ACTION["inputs"] if f"\n| `{name}` |" not in PAGE.read_text("utf-8")] == []
 
 

@@ -324,9 +324,9 @@ def test_the_service_is_shown_as_it_is(page, name):
     assert any(block in example for block in blocks if "[system.service]" in block)
 
 
-def test_github_workflow_is_valid():
+@pytest.mark.parametrize("workflow", [block for block in yaml_blocks(DOCS / "ci.md") if "jobs" in block])
+def test_github_workflow_is_valid(workflow):
     """What GitHub's own schema asks for: events, and jobs on a machine with steps that use or run something."""
-    workflow, _ = yaml_blocks(DOCS / "ci.md")
     assert set(workflow) == {"name", True, "jobs"}  # YAML 1.1 reads `on` as true; GitHub does not.
     for job in workflow["jobs"].values():
         assert job["runs-on"] == "ubuntu-latest"
