@@ -69,7 +69,7 @@ def _run_in(folder: RunFolder, watch: Watcher | None) -> PreflightResult:
 
     examples = _examples_of_requests(read_transcripts(data_folders))
     if not examples:
-        examples = _examples_of_calls(make_recording(plan, recorder, status, is_simulated=False).history)
+        examples = _examples_of_calls(make_recording(plan, recorder, status, is_simulated=False).operations)
     return PreflightResult(examples, error)
 
 
