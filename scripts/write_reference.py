@@ -56,7 +56,7 @@ from chaosctl.reports.ci import document
 from chaosctl.reports.run_history import rows as history_rows
 from chaosctl.runner.catalogue import load_fault, load_workload
 from chaosctl.runner.subjects import SUBJECTS, load_scope
-from chaosctl.services.experiment.model import RequestTable
+from chaosctl.services.experiment.model import RequestTable, SetupTable
 from chaosctl.services.servers import SYSTEMS
 from chaosctl.services.servers.system import load_system
 
@@ -91,6 +91,7 @@ TYPE_NAMES = (
     (Match, "[table](faults.md#match)"),
     (MessageTrigger, "[message](applications.md#the-message)"),
     (RequestTable, "[request](services.md#a-request-of-a-service)"),
+    (SetupTable, "[request](services.md#setup-and-its-values)"),
 )
 
 
