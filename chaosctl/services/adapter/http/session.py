@@ -380,8 +380,9 @@ class HttpSession:
         self.setup_values.require_for(request)
         try:
             return self._send_and_follow(client, request, values, jar, max_redirects)
-        except (Rejected, Indeterminate) as error:  # It quotes the URL, which may have a secret of the setup.
-            error.args = (self.masked_text(str(error).encode(errors="replace")),)
+        except (Rejected, Indeterminate) as error:
+            if self.setup_values.current().secrets:  # The error quotes the URL, which may have one of them.
+                error.args = (self.masked_text(str(error).encode(errors="replace")),)
             raise
 
     def _send_and_follow(
