@@ -9,6 +9,7 @@ second order. --keys-in-database is the fix.
 
 import json
 import os
+import queue
 import select
 import signal
 import sys
@@ -28,15 +29,26 @@ ORDER_STATEMENTS = {
     "DELETE": f"DELETE FROM orders WHERE id = %(id)s RETURNING {COLUMNS}",
 }
 NOT_FOUND = 404, {"error": "not found"}
+MAX_IDLE_CONNECTIONS = 5
 
+idle_connections = queue.SimpleQueue()
 orders_by_key = {}
 orders_lock = threading.Lock()
 
 
-def query(statement, parameters=None):
+def query(statement, parameters):
     """Run one statement as a transaction of its own, and return its rows."""
-    with psycopg.connect(os.environ["DATABASE_URL"], autocommit=True, connect_timeout=2, row_factory=dict_row) as db:
+    try:
+        db = idle_connections.get_nowait()
+    except queue.Empty:
+        db = psycopg.connect(os.environ["DATABASE_URL"], autocommit=True, connect_timeout=2, row_factory=dict_row)
+    try:
         return db.execute(statement, parameters).fetchall()
+    finally:
+        if db.broken or idle_connections.qsize() >= MAX_IDLE_CONNECTIONS:
+            db.close()
+        else:
+            idle_connections.put(db)
 
 
 def create_order(order, key):
