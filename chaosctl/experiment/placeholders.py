@@ -38,6 +38,14 @@ PID = "pid"
 COOKIE = "cookie"
 """`{cookie:csrftoken}` is the value of a cookie. Only the headers and the body of a request have it."""
 
+PAGE = "page"
+"""The number of a page. Only a request for a list has it."""
+
+OFFSET = "offset"
+"""How many items of a list come before a page."""
+
+PAGING_WORDS = (PAGE, OFFSET)
+
 BASE64 = "base64"
 """`{value|base64}` is the value in Base64."""
 
@@ -88,6 +96,12 @@ def lookalikes(text: str) -> Iterator[re.Match[str]]:
 def cookie_names(template: object) -> list[str]:
     """Return the names of the cookies whose values a TOML value uses."""
     return [match["cookie"] for match in placeholders(template) if match["cookie"]]
+
+
+def paging_words(template: object) -> list[str]:
+    """Return those of `PAGING_WORDS` that a TOML value uses as placeholders."""
+    names = {match["name"] for match in placeholders(template)}
+    return [word for word in PAGING_WORDS if word in names]
 
 
 def node_placeholders(template: object) -> Iterator[re.Match[str]]:

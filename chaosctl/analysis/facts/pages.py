@@ -23,7 +23,8 @@ from chaosctl.support.units import END_OF_TIME
 def may_have_unread_pages(recording: Recording) -> bool:
     """Return whether clients may have seen only the first page of a collection.
 
-    A wrong `next` finds nothing, just as the right one does on the last page. So only a second page proves it.
+    A wrong `next` finds nothing, just as the right one does on the last page. A `{page}` that the service ignores
+    repeats a page, just as some services do at the end. So only a second page proves either.
     """
     if recording.info.subject_kind != "service":
         return False

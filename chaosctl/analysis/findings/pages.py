@@ -8,7 +8,13 @@ def only_first_page(recording: Recording, why: str) -> CheckResult:
     """Return an unknown result with this reason. `facts/pages.py` decides when it applies."""
     operation = "list" if recording.info.data_type == "records" else "read"
     if recording.info.service.paging == "next":
-        correction = f"The `next` of `{operation}` has never led to a second page, so correct it or use smaller pages."
+        correction = (
+            f"`{operation}` has never found a second page, so correct its `next`, {{page}} or {{offset}}, "
+            "or use smaller pages."
+        )
     else:
-        correction = f"Set `next` in `{operation}` to where a page names the next one."
+        correction = (
+            f"Set `next` in `{operation}` to where a page names the next one, "
+            "or write {page} or {offset} in its request."
+        )
     return untested(why).with_advice(f"{correction} If there are no pages, set `next = false`.")

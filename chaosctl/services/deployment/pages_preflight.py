@@ -1,4 +1,4 @@
-"""The preflight of a list that has `next`. `preflight.py` says what a preflight is for."""
+"""The preflight of a list that has pages. `preflight.py` says what a preflight is for."""
 
 from collections.abc import Awaitable, Callable, Iterator
 from itertools import islice
@@ -20,7 +20,7 @@ WaitFor = Callable[[Invocation, Callable[[Any], bool]], Awaitable[bool]]
 
 
 async def try_pages(writes: Iterator[Invocation], listing: Invocation, send: Send, wait_for: WaitFor) -> None:
-    """Try to fill more than a page, so that a wrong `next` stops the run now, and a right one is proven."""
+    """Try to fill more than a page, so that wrong paging stops the run now, and right paging is proven."""
     stored = []
     for write in islice(writes, PAGED_COUNT):
         row = await send(replace(write, node=listing.node))

@@ -1,4 +1,4 @@
-"""Follows a list from page to page.
+"""Follows a list from page to page. `numbered_pages.py` reads one whose pages do not name the next.
 
 The request says in `next` where a page names the one after it:
 
@@ -74,7 +74,7 @@ def _check_pages(expected: Expectation, values: list[object], exchanges: list[Ex
         expected.check(values, first)
     if expected.has_pages and not others and (lacking := [each for each in expected.written if each not in values]):
         why = f"{first.summary} lacks {len(lacking)} of {len(expected.written)} written values."
-        advice = "Correct `next`, or set `next = false` if there are no pages."
+        advice = "Correct `next`, or write {page} or {offset} in the request. Without pages, set `next = false`."
         raise RequestMismatch(why, hint=f' It names no further page at "{first.request.next}". {advice}')
 
 
@@ -97,16 +97,17 @@ def _pages_of(first: RequestTemplate, fetch: FetchPage) -> Iterator[tuple[Exchan
             raise RequestMismatch(f"{exchange.summary} leads to an earlier page. Correct `next` or `next_parameter`")
         empty_count = 0 if values else empty_count + 1
         char_count += len(next_path) + len(str(values))
-        _check_limits(len(requested_paths), empty_count, char_count, time.monotonic() - start_s)
+        if empty_count > MAX_EMPTY_PAGES:
+            why = f"more than {MAX_EMPTY_PAGES} empty pages in a row"
+            raise TooLarge(why, "Check that the last page lacks `next`.")
+        check_size(len(requested_paths), char_count, time.monotonic() - start_s)
         request = msgspec.structs.replace(first, path=as_literal(next_path))
 
 
-def _check_limits(page_count: int, empty_count: int, char_count: int, elapsed_s: float) -> None:
+def check_size(page_count: int, char_count: int, elapsed_s: float) -> None:
     """Raise TooLarge unless a list may go on to another page."""
-    if empty_count > MAX_EMPTY_PAGES:
-        raise TooLarge(f"more than {MAX_EMPTY_PAGES} empty pages in a row", "Check that the last page lacks `next`.")
     if page_count >= MAX_PAGES:
-        raise TooLarge(f"more than {MAX_PAGES:,} pages", "Use larger pages, and check that the last one lacks `next`.")
+        raise TooLarge(f"more than {MAX_PAGES:,} pages", "Use larger pages, and check that the list has an end.")
     if char_count > MAX_LIST_CHARS:
         raise TooLarge(f"more than {MAX_LIST_CHARS >> 20} MiB of values on its pages", "Start with less data.")
     if elapsed_s > MAX_LIST_S:
