@@ -49,6 +49,8 @@ MAX_PASSES = 3
 
 @dataclass(frozen=True)
 class Page:
+    """One response. Without `items`, it is the end of its list."""
+
     exchange: Exchange
     items: list[object]
     values: list[object]

@@ -132,7 +132,8 @@ def test_a_parameter_that_the_service_ignores_proves_no_second_page(start, secon
 
 
 @pytest.mark.parametrize(
-    ("style", "written", "right"), [("offset", "{page}", "{offset}"), ("spring", "{offset}", "{page}"), ("gitea", "{offset}", "{page}")]
+    ("style", "written", "right"),
+    [("offset", "{page}", "{offset}"), ("spring", "{offset}", "{page}"), ("gitea", "{offset}", "{page}")],
 )
 def test_the_preflight_tells_an_offset_from_a_page_number(start, style, written, right):
     pager = Pager(style, new_rows(20))
