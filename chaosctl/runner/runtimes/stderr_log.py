@@ -30,6 +30,9 @@ TAIL_BYTES = 256 * 1024
 MAX_LINE_CHARS = 200
 """Longer lines are truncated."""
 
+MAX_REFUSAL_CHARS = 2000
+"""A refusal to run is our own error message, which may quote a request and its response."""
+
 MAX_LAST_MESSAGES = 20
 """A program may log its shutdown after the error. If it has logged more than this, it has survived the error."""
 
@@ -73,7 +76,8 @@ def excerpt_of(text: str) -> StderrExcerpt:
     if not lines:
         return StderrExcerpt()
     error = _most_frequent_error(text) if lines[-1].startswith(ADAPTER_EXIT_PREFIX) else ""
-    return StderrExcerpt(_shorten(_likely_cause(lines)), last=_shorten(lines[-1]), error_of_service=_shorten(error))
+    last = lines[-1].strip()[:MAX_REFUSAL_CHARS] if lines[-1].startswith(FATAL_PREFIX) else _shorten(lines[-1])
+    return StderrExcerpt(_shorten(_likely_cause(lines)), last=last, error_of_service=_shorten(error))
 
 
 def read_excerpt(path: Path, offset: int) -> StderrExcerpt:

@@ -12,6 +12,9 @@ import msgspec
 
 TRANSCRIPT_FILE = "transcript.jsonl"
 
+READY = "ready"
+"""The key of a response which says that a node is not ready yet."""
+
 
 class TranscriptLine(msgspec.Struct, frozen=True):
     """One request and its response."""

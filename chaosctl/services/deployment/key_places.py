@@ -1,8 +1,10 @@
-"""Adds the file and the line to an error of the preflight.
+"""Adds the file and the line to an error of the setup or the preflight.
 
 Such an error begins with the key that the user must correct, whether the runner or an adapter has found it:
 
     notes.toml:14: system.service.operations.list: GET /notes: status 404. Correct its path.
+
+The key may be one within a request, such as `operations.list.extract`. We show that only if it has a line of its own.
 """
 
 from collections.abc import Iterator
@@ -19,10 +21,18 @@ def locating_errors(system: ServiceSystem) -> Iterator[None]:
         yield
     except RunError as error:
         [message] = error.args
-        key, _, _problem = message.partition(": ")
-        if place := _places(system).get(key):
-            error.args = (f"{place}: {message}",)
+        error.args = (with_place(system, message) or message,)
         raise
+
+
+def with_place(system: ServiceSystem, message: str) -> str | None:
+    """Return a message behind the place of its key, or None if it begins with no key of the file."""
+    places = _places(system)
+    key, _, problem = message.partition(": ")
+    request, _, _inner_key = key.rpartition(".")
+    if request in places and places.get(key) in (None, places[request]):
+        key = request
+    return f"{places[key]}: {key}: {problem}" if key in places else None
 
 
 def _places(system: ServiceSystem) -> dict[str, str]:

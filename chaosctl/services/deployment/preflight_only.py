@@ -4,12 +4,17 @@ This is the start of an ordinary run, so a wrong file gets the same error. But i
 judged: without faults, there is no verdict.
 """
 
+from collections import Counter
 from collections.abc import Callable
 from contextlib import closing
+from functools import partial
+from http import HTTPStatus
 from itertools import dropwhile
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import NamedTuple
+
+import trio
 
 from chaosctl.recording.files.recorder import Recorder
 from chaosctl.recording.records import Operation
@@ -20,11 +25,14 @@ from chaosctl.runner.journaling.run_folder import RunFolder
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.result import RunStatus, make_recording
 from chaosctl.runner.run import Watcher, prepare_processes, watched
-from chaosctl.services.adapter.transcript import TranscriptLine, read_transcripts, request_transcripts
+from chaosctl.services.adapter.transcript import READY, TranscriptLine, read_transcripts, request_transcripts
 from chaosctl.services.servers.system import READ_ONLY_OPERATIONS
 from chaosctl.support.error_messages import converting_errors
 from chaosctl.support.errors import NeedsSetting, RunError
 from chaosctl.support.text import printable_json
+
+POLL_S = 1.0
+POLLS_BEFORE_NOTICE = 3
 
 
 class Example(NamedTuple):
@@ -46,7 +54,7 @@ def run_preflight(plan: Plan, watch: Watcher | None, notify: Callable[[str], obj
     prepare_processes(plan)
     try:
         with TemporaryDirectory(prefix="chaosctl-preflight-", ignore_cleanup_errors=True) as parent:
-            return _run_in(RunFolder.create(plan, Path(parent).resolve(), "processes"), watch)
+            return _run_in(RunFolder.create(plan, Path(parent).resolve(), "processes"), watch, notify)
     except NeedsSetting as need:
         if plan.with_override is None:
             raise
@@ -54,14 +62,15 @@ def run_preflight(plan: Plan, watch: Watcher | None, notify: Callable[[str], obj
         return run_preflight(plan.with_override(need.override), watch, notify)
 
 
-def _run_in(folder: RunFolder, watch: Watcher | None) -> PreflightResult:
+def _run_in(folder: RunFolder, watch: Watcher | None, notify: Callable[[str], object]) -> PreflightResult:
     plan, status, error = folder.plan, RunStatus(), None
     data_folders = [data_directory(folder.path, node) for node in plan.subject.nodes]
     request_transcripts(data_folders)
+    main = watched(partial(_start, data_folders, notify), watch)
     with closing(Recorder.to_folder(folder.path)) as recorder:
         try:
             with converting_errors(folder=folder.path):
-                host_on_processes(watched(_start, watch), plan, folder, recorder, status, make_driver=None)
+                host_on_processes(main, plan, folder, recorder, status, make_driver=None)
         except RunError as failure:
             error = folder.with_logs(failure, status)
     if status.interrupted:
@@ -73,14 +82,30 @@ def _run_in(folder: RunFolder, watch: Watcher | None) -> PreflightResult:
     return PreflightResult(examples, error)
 
 
-async def _start(conductor: Conductor) -> None:
+async def _start(data_folders: list[Path], notify: Callable[[str], object], conductor: Conductor) -> None:
     with closing(conductor):
-        await conductor.start()
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(_show_retries, data_folders, notify)
+            await conductor.start()
+            nursery.cancel_scope.cancel()
+
+
+async def _show_retries(data_folders: list[Path], notify: Callable[[str], object]) -> None:
+    """Show a request that keeps failing. It may only be early, but the user can tell a mistake without the timeout."""
+    polls: Counter[tuple[str, int]] = Counter()  # By the key and the status of the latest line.
+    while True:
+        await trio.sleep(POLL_S)
+        transcript = read_transcripts(data_folders)
+        if transcript and transcript[-1].status >= HTTPStatus.BAD_REQUEST:
+            latest = transcript[-1]
+            polls[latest.key, latest.status] += 1
+            if polls[latest.key, latest.status] == POLLS_BEFORE_NOTICE:
+                notify(f"Still trying {latest.key}: {latest.summary}")
 
 
 def _examples_of_requests(transcript: list[TranscriptLine]) -> list[Example]:
     """Return the first request of each key with each status. Reads before the first write only look for old data."""
-    preparations = [line for line in transcript if not line.is_operation]
+    preparations = [line for line in transcript if not line.is_operation and line.key != READY]
     operations = [line for line in transcript if line.is_operation]
     since_first_write = list(dropwhile(lambda line: line.key in READ_ONLY_OPERATIONS, operations))
     examples: dict[tuple[str, int], Example] = {}

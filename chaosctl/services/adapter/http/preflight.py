@@ -86,7 +86,9 @@ class Expectation(msgspec.Struct, frozen=True):
             return
         path = exchange.request.extract
         place = f'at "{path}"' if path else "as the whole response"
-        raise RequestMismatch(f"{exchange.summary}: expected {self} {place}.", hint=self._hint_for(value, exchange))
+        hint = self._hint_for(value, exchange)
+        key = "extract" if hint else ""
+        raise RequestMismatch(f"{exchange.summary}: expected {self} {place}.", hint=hint, key=key)
 
     def _hint_for(self, value: object, exchange: Exchange) -> str:
         """Return a sentence that says how to correct the request after an unexpected value, or "" if we cannot tell."""

@@ -143,7 +143,7 @@ class RecordOperations(StandardOperations):
             return found
         why = f'{exchange.summary} has no ID at "{path}".'
         hint = hint_for_id(exchange.document, path, exchange.response.location)
-        raise RequestMismatch(why, hint=hint) if is_preflight(operation) else Indeterminate(why)
+        raise RequestMismatch(why, hint=hint, key="extract") if is_preflight(operation) else Indeterminate(why)
 
 
 def _masked(session: HttpSession, text: str) -> str:
