@@ -14,6 +14,7 @@ import msgspec
 
 from chaosctl.node.messages import INDEFINITE_ERRORS, OUTAGE_ERRORS, UNCLEAR, ErrorCode, TimerSetting, error_name
 from chaosctl.recording.record_fields import FieldReport
+from chaosctl.recording.record_versions import VersionedValue
 
 BEFORE_FIRST_ROW = -1
 """An index before all rows of the history. The initial value of a key counts as written there."""
@@ -89,6 +90,8 @@ class Operation(msgspec.Struct, kw_only=True, omit_defaults=True, gc=False):
     """In a success: whether the service has only accepted the write, with status 202, and may carry it out later."""
     fields: FieldReport | None = None
     """In the successful read of a record: its other fields, unless all are as expected."""
+    version: VersionedValue | None = None
+    """In the successful read of a record: its version. In the invocation of a write: the version that it sends."""
     probe: bool = False
     """Whether it was sent in addition to the workload, as a retry is. It does not count for availability or latency."""
     steady: bool = False

@@ -17,6 +17,7 @@ from msgspec.structs import replace
 
 from chaosctl.node.messages import ErrorCode, error_name
 from chaosctl.recording.calls import Call
+from chaosctl.recording.record_versions import CONFLICT
 from chaosctl.recording.recording import RunInfo
 from chaosctl.recording.records import Outcome
 
@@ -27,6 +28,14 @@ MISSING = error_name(ErrorCode.KEY_DOES_NOT_EXIST)
 def may_read_stale(info: RunInfo) -> bool:
     """Return whether a read before the final ones may miss a delete."""
     return info.contract.allows_stale_reads or "eventual" in info.contract.promises
+
+
+def is_conflict(write: Call) -> bool:
+    """Return whether the service has rejected a write for its version.
+
+    That too may be the response to a proxy's repeat, whose version the write itself had just made outdated.
+    """
+    return write.invoked.version is not None and write.error == CONFLICT
 
 
 def by_effect(info: RunInfo, delete: Call) -> Call:
@@ -42,6 +51,8 @@ def _effect_of(info: RunInfo, delete: Call) -> Outcome:
     if delete.error == MISSING:
         # A replica that lags also finds nothing, and gets the record later.
         return "info" if may_read_stale(info) else "ok"
+    if is_conflict(delete):  # No version matches a record that is gone (RFC 9110, 13.1.1).
+        return "info"
     if delete.last.status in (HTTPStatus.NOT_FOUND, HTTPStatus.GONE):
         return "info"  # The file has no `missing` for it, so it may as well come from a proxy that has no route.
     return "fail"

@@ -47,6 +47,10 @@ class RecordHistory:
         created = sorted((call for call in self.creates if call.outcome == "ok"), key=lambda call: call.last.index)
         return first_of_each(created, lambda call: str(id_in(call)))  # In a path, 16 and "16" are the same address.
 
+    def reads_of(self, value: int) -> list[Call]:
+        """Return its reads that returned this value."""
+        return [call for call in self.calls if call.verb == "read" and call.outcome == "ok" and call.result[1] == value]
+
     def may_be_deleted_by(self, call: Call) -> bool:
         """Return whether a delete that may have taken effect was sent before this call ended."""
         return self.delete is not None and self.delete.invoked.index < call.last.index

@@ -19,7 +19,7 @@ from collections.abc import Iterator
 from operator import attrgetter
 from typing import NamedTuple
 
-from chaosctl.analysis.facts.deletes import MISSING
+from chaosctl.analysis.facts.deletes import MISSING, is_conflict
 from chaosctl.analysis.facts.records import RecordHistory, records_of
 from chaosctl.recording.calls import Call, successful_calls
 from chaosctl.recording.recording import Recording, cached_per_recording
@@ -52,7 +52,7 @@ def unjudged_records(recording: Recording) -> set[RecordHistory]:
             reached = [
                 other for other, create in records.holders[update.record_id] if _may_reach(update, other, create)
             ]
-            unjudged.update(other for other in reached if _may_show(other, _reads_of(other, update.value)))
+            unjudged.update(other for other in reached if _may_show(other, other.reads_of(update.value)))
             revivals = _revivals(update)
             if any(_may_show(other, revivals) for other in reached):
                 unjudged.add(record)
@@ -67,12 +67,12 @@ def _late_updates(record: RecordHistory) -> Iterator[_LateUpdate]:
     for value, attempts in record.attempts.items():
         if value == record.name:
             continue
-        is_shown = any(read.last.index < record.delete.invoked.index for read in _reads_of(record, value))
+        is_shown = any(read.last.index < record.delete.invoked.index for read in record.reads_of(value))
         if any(call.outcome == "info" or (call.is_deferred and not is_shown) for call in attempts):
             yield _LateUpdate(record, value, END_OF_TIME)
             continue
-        # One that found nothing may be a proxy's repeat of one that took effect.
-        effective = [call for call in attempts if call.outcome == "ok" or call.error == MISSING]
+        # One that found nothing, or met a conflict, may be a proxy's repeat of one that took effect.
+        effective = [call for call in attempts if call.outcome == "ok" or call.error == MISSING or is_conflict(call)]
         if ends := [call.last.index for call in effective if record.may_be_deleted_by(call)]:
             yield _LateUpdate(record, value, max(ends))
 
@@ -81,11 +81,6 @@ def _may_reach(update: _LateUpdate, other: RecordHistory, create: Call) -> bool:
     """Return whether another holder may have got the ID after the delete, and before the update took effect."""
     is_later_holder = other is not update.record and update.record.may_be_deleted_by(create)
     return is_later_holder and other.creates[0].invoked.index < update.end_index
-
-
-def _reads_of(record: RecordHistory, value: int) -> list[Call]:
-    """Return the reads of a record that returned this value."""
-    return [call for call in record.calls if call.verb == "read" and call.outcome == "ok" and call.result[1] == value]
 
 
 def _revivals(update: _LateUpdate) -> list[Call]:
@@ -97,7 +92,7 @@ def _revivals(update: _LateUpdate) -> list[Call]:
     if record.delete and record.delete.outcome == "ok" and not record.delete.is_deferred:
         signs.append(record.delete)
     gone_index = min((call.last.index for call in signs), default=END_OF_TIME)
-    return [read for read in _reads_of(record, update.value) if read.invoked.index > gone_index]
+    return [read for read in record.reads_of(update.value) if read.invoked.index > gone_index]
 
 
 def _may_show(record: RecordHistory, reads: list[Call]) -> bool:

@@ -14,6 +14,7 @@ Five rules do that. A key-value store needs only the first, and a set only the o
 3. An acknowledged update that ended after the delete was sent is indeterminate, because many services acknowledge an
    update of nothing. So is one that found nothing then, because it may be the repeat of one that took effect.
    A PUT with `retries` that was rejected may be such a repeat at any time, as the service knows its `{id}` by then.
+   So may an update that met a conflict, which is indeterminate if a read has returned its value.
 4. All attempts of a write are one write, from the first request to the first success. A failed attempt leaves an
    indeterminate write indeterminate.
 5. A record is left out if its reads may show an update that has reached the next holder of its ID (`reused_ids.py`).
@@ -28,7 +29,7 @@ from operator import attrgetter
 
 from msgspec.structs import replace
 
-from chaosctl.analysis.facts.deletes import MISSING, by_effect
+from chaosctl.analysis.facts.deletes import MISSING, by_effect, is_conflict
 from chaosctl.analysis.facts.records import RecordHistory, RecordIndex, records_of
 from chaosctl.analysis.facts.registers import is_key_value_pair
 from chaosctl.analysis.facts.reused_ids import unjudged_records
@@ -256,6 +257,8 @@ def _outcome_of_write(info: RunInfo, record: RecordHistory, deciding: Call, atte
     if any(call.verb == "update" and call.error == MISSING for call in attempts):
         return "info"
     if any(call.verb == "update" and may_be_rejected_repeat(info, call) for call in attempts):
+        return "info"
+    if any(map(is_conflict, attempts)) and record.reads_of(deciding.invoked.value[1]):
         return "info"
     return deciding.outcome
 

@@ -20,6 +20,9 @@ A delete that finds nothing proves no loss, because a proxy may have repeated it
 record only once a read has found it again. One that is lost stays for the final reads.
 
 All attempts of one write have the same value, from which the adapter derives their common `{id}`.
+
+An update or a delete may send the version of an earlier read (`record_versions.py`). Updates that race then send the
+same version, and a client that has no record to update reads one instead.
 """
 
 from collections import Counter, defaultdict, deque
@@ -34,8 +37,10 @@ import msgspec
 from msgspec.structs import replace
 
 from chaosctl.recording.record_fields import FieldReport
+from chaosctl.recording.record_versions import VERSION, Version, VersionedValue
 from chaosctl.recording.semantics import Semantics
 from chaosctl.runner.workloads.record_fields import ComparedFields, report_on_list
+from chaosctl.runner.workloads.record_versions import KnownVersions, is_conflict
 from chaosctl.runner.workloads.workload import (
     CONDITION_FAILED,
     Body,
@@ -63,7 +68,8 @@ MAX_PICKS = 8
 """How many records we draw in search of one that an operation may use."""
 
 TWIN_SHARE = 0.2
-"""The share of the load's writes with `retries` that are sent twice at once."""
+"""The share of the load's writes with `retries` that are sent twice at once, and of its updates with a version that get
+a rival."""
 
 CREATE_RACE_SHARE = 0.15
 DELETE_RACE_SHARE = 0.1
@@ -77,6 +83,12 @@ DELETES_PER_FAULT = 2
 
 OPENING_RECORDS = 6
 """The step without a fault creates so many records twice at once, and takes as many from create to delete."""
+
+OPENING_VERSION_RACES = 44
+"""The step without a fault has so many races of updates with one version.
+
+If one race in ten falls between a service's comparison and its write, all of them miss that in under 1 % of runs.
+"""
 
 MAX_REPEATS_AT_CHECKPOINT = 16
 """A checkpoint repeats at most so many of the latest indeterminate writes."""
@@ -108,6 +120,8 @@ class RecordsOptions(WorkloadOptions, frozen=True):
     """Whether `update` has `missing`, and so promises not to bring a deleted record back."""
     races_deletes: bool = False
     """Whether updates race with deletes. They do with that promise, unless the service is only `eventual`."""
+    versioned: tuple[str, ...] = ()
+    """The writes that send the `{version}` of a read."""
 
     def __post_init__(self) -> None:
         if not {"create", "read"} <= set(self.sends) <= set(OPERATIONS):
@@ -169,6 +183,7 @@ class Records(Workload):
         self._asked: set[Key] = set()  # The records with a create or a read that began after the last change of faults.
         self._confirmed: list[_Record] = []
         self._fields = ComparedFields()
+        self._versions = KnownVersions(self.options.versioned)
 
         self._in_doubt: dict[int, Invocation] = {}  # By value: writes with `retries` whose last news is indeterminate.
         self._live_attempts: Counter[int] = Counter()  # By value: the attempts that are not known to have failed.
@@ -204,6 +219,13 @@ class Records(Workload):
         self._by_name[name].sent_updates.append(value)
         return self._begin(Invocation("update", [name, value]))
 
+    def rival_of(self, argument: list[int]) -> Invocation:
+        """Return an update that sends the same version as the earlier one with this `[record, value]`."""
+        name, value = argument
+        rival = self.update(name)
+        self._versions.copy(name, source=value, target=rival.value[1])
+        return rival
+
     def delete(self, name: int) -> Invocation:
         return self._begin(Invocation("delete", [name, None]))
 
@@ -215,6 +237,8 @@ class Records(Workload):
         name, value = write.value
         if write.f in self.options.retried:
             self._live_attempts[value] += 1
+        if write.f != "create":
+            self._versions.saw_begin(write)
         if write.f == "delete":
             self._by_name[name].is_live = False
         else:
@@ -223,17 +247,30 @@ class Records(Workload):
 
     def _write(self, f: str, random: Random) -> Invocation:
         """Return a write of this kind, or a create if no record is found that it may change."""
-        if f == "update" and (record := self._pick(random, lambda each: each.is_live)):
+        if f == "update" and (record := self._pick(random, self._may_update) or self._last_read_to_update()):
             return self.update(record.name)
+        if f == "update" and f in self.options.versioned and (record := self._pick(random, lambda each: each.is_live)):
+            return self.read(record.name)
         if f == "delete" and (record := self._pick(random, self._may_delete)):
             return self.delete(record.name)
         return self.create()
+
+    def _may_update(self, record: _Record) -> bool:
+        return record.is_live and self._versions.favors("update", record.name)
+
+    def _last_read_to_update(self) -> _Record | None:
+        """Return a record with a fresh version, even if those are too few for random picks to find."""
+        names = (name for name in islice(self._versions.fresh_names(), MAX_PICKS) if name not in self._untouched)
+        return next(filter(self._may_update, map(self._by_name.__getitem__, names)), None)
 
     def _is_at_rest(self, record: _Record) -> bool:
         return record.is_live and not self._unfinished[record.name]
 
     def _may_delete(self, record: _Record) -> bool:
-        return record.is_confirmed and self._is_at_rest(record)
+        return record.is_confirmed and self._is_at_rest(record) and self._versions.favors("delete", record.name)
+
+    def _may_race(self, record: _Record) -> bool:
+        return self._may_delete(record) and self._may_update(record)
 
     def _is_deleted(self, name: int) -> bool:
         return name in self._by_name and not self._by_name[name].is_live
@@ -255,7 +292,17 @@ class Records(Workload):
                 first = self.create()
                 yield [first, self._begin(first)]
             yield from self._whole_life(races_delete=self.options.races_deletes and number % 2 == 1)
+        if "update" in self.options.versioned:
+            yield from self._version_races(count, random)
         yield from super().opening(count, random)
+
+    def _version_races(self, count: int, random: Random) -> Iterator[list[Invocation]]:
+        """Yield reads, each followed by `count` updates with its version. Any two of them may meet in the service."""
+        for _ in range(OPENING_VERSION_RACES):
+            if record := self._pick(random, lambda each: each.is_live):
+                yield [self.read(record.name)]
+                if self._may_update(record):
+                    yield [self.update(record.name) for _ in range(count)]
 
     def _whole_life(self, *, races_delete: bool) -> Iterator[list[Invocation]]:
         """Create, update and delete a record. Every node reads it in between, so that a cache has an old value."""
@@ -266,11 +313,11 @@ class Records(Workload):
             return
         name = record.name
         yield self.at_every_node([self.read(name)])
-        if "update" in self.options.sends and record.is_live:  # The load may have deleted it meanwhile.
+        if "update" in self.options.sends and self._may_update(record):  # The load may have changed it meanwhile.
             yield [self.update(name), self.update(name)]
             yield self.at_every_node([self.read(name)])
         if "delete" in self.options.sends and self._may_delete(record):
-            rivals = [self.update(name)] if races_delete else []
+            rivals = [self.update(name)] if races_delete and self._may_update(record) else []
             yield [*rivals, self.delete(name)]
             yield self.at_every_node([self.read(name)])
 
@@ -290,7 +337,7 @@ class Records(Workload):
         if self._raced is not None:  # Read it now. After the next fault, that fault would seem to be the cause.
             name, self._raced = self._raced, None
             return [self.read(name)]
-        record = self._pick(random, self._may_delete)
+        record = self._pick(random, self._may_race) or self._last_read_to_update()
         if record is None or random.random() < CREATE_RACE_SHARE:
             first = self.create()
             is_twin = "create" in self.options.retried and random.getrandbits(1)
@@ -299,8 +346,9 @@ class Records(Workload):
         read = self.read(record.name)
         if "update" not in self.options.sends:
             return [read]
+        may_race_delete = self.options.races_deletes and self._may_delete(record)  # Not once the updates have begun.
         updates = [self.update(record.name), self.update(record.name)]
-        if self.options.races_deletes and random.random() < DELETE_RACE_SHARE:
+        if may_race_delete and random.random() < DELETE_RACE_SHARE:
             self._raced = record.name
             return [*updates, self.delete(record.name), read]
         return [*updates, read, read]
@@ -367,6 +415,10 @@ class Records(Workload):
         return self._begin(invocation)
 
     def twin(self, invocation: Invocation, random: Random) -> Invocation | None:
+        """Return another update with the same version, or else a second attempt of the same write."""
+        has_version = invocation.f == "update" and "update" in self.options.versioned
+        if has_version and not self._is_deleted(invocation.value[0]) and random.random() < TWIN_SHARE:
+            return self.rival_of(invocation.value)
         if invocation.f not in self.options.retried or invocation.retries or random.random() >= TWIN_SHARE:
             return None
         return self._begin(invocation)
@@ -478,7 +530,7 @@ class Records(Workload):
 
     def admit_scripted(self, invocation: Invocation) -> str:
         """Hold a script to the rules of the load. Only the run shows whether its times permit that."""
-        why_not = self._why_forbidden(invocation)
+        why_not = self._why_forbidden(invocation) or self._versions.why_unsendable(invocation)
         if why_not:
             self._rejected_step = invocation
         elif invocation.f != "read":
@@ -516,7 +568,12 @@ class Records(Workload):
         body = {"type": invocation.f, "key": name if invocation.f == "create" else self._by_name[name].id}
         if invocation.f == "read" and self.is_over_http:
             return body | self._fields.query(name, self._by_name[name].sent_updates)
+        if base := self.version_sent_by(invocation):
+            body[VERSION] = base.version
         return body if value is None else body | {"value": value}
+
+    def version_sent_by(self, invocation: Invocation) -> VersionedValue | None:
+        return self._versions.sent_by(invocation)
 
     def outcome(self, invocation: Invocation, reply: Body) -> Outcome:
         match invocation.f:
@@ -530,7 +587,8 @@ class Records(Workload):
                 return Outcome("ok", [*invocation.value, reply["id"]])
             case "read":
                 name = invocation.value[0]
-                return Outcome("ok", [name, reply["value"]], fields=self._fields_in(reply, name))
+                fields, version = self._fields_in(reply, name), self._version_in(reply, name)
+                return Outcome("ok", [name, reply["value"]], fields=fields, version=version)
         return Outcome("ok", invocation.value)
 
     def _fields_in(self, reply: Body, name: int) -> FieldReport | None:
@@ -542,12 +600,22 @@ class Records(Workload):
             return None
         return self._fields.learn_from(reply, shows_update=shows_update)
 
+    def _version_in(self, reply: Body, name: int) -> VersionedValue | None:
+        """Return the version in a read, unless that may be one of the next holder of the ID."""
+        version, value = reply.get(VERSION), reply["value"]
+        if not (self.options.versioned and isinstance(version, Version)):
+            return None
+        is_own = value == name or value in self._by_name[name].sent_updates
+        return VersionedValue(int(value), version) if is_own else None
+
     def outcome_of_missing_key(self, invocation: Invocation) -> Outcome:
         return Outcome("ok", invocation.value)
 
     def observe(self, invocation: Invocation, outcome: Outcome) -> Invocation | None:
         if invocation.f == "read" and outcome.type == "ok":
             self._observe_read(invocation.value[0], outcome.value[1])
+        if outcome.version:
+            self._versions.saw_read(invocation.value[0], outcome.version)
         if invocation.f in self.read_only:
             return None
         if invocation is self._rejected_step:  # It has never begun.
@@ -555,11 +623,14 @@ class Records(Workload):
         name, _value = invocation.value
         # The first attempt of a create has had its read-back, and `follow_up` reads what a repeat may have changed.
         is_repeated_create = invocation.f == "create" and name in self._by_name and name in self._repeated_values
-        if invocation.f == "delete":
-            self._observe_delete(name, outcome)
-        else:
+        may_be_repeat = _has_found_nothing(outcome) or self._has_met_conflict(invocation, outcome)  # Of a proxy.
+        may_have_changed = outcome.type != "fail" or may_be_repeat
+        if invocation.f != "create":
+            self._versions.saw_end(invocation, outcome)
+        if invocation.f != "delete":
             self._observe_write(invocation, outcome)
-        may_have_changed = outcome.type != "fail" or _has_found_nothing(outcome)
+        elif not may_have_changed:
+            self._by_name[name].is_live = True
         if name in self._by_name and may_have_changed and not is_repeated_create:
             self._unread[name] = None
         return None
@@ -575,9 +646,8 @@ class Records(Workload):
             record.is_confirmed = True
             self._confirmed.append(record)
 
-    def _observe_delete(self, name: int, outcome: Outcome) -> None:
-        if outcome.type == "fail" and not _has_found_nothing(outcome):
-            self._by_name[name].is_live = True
+    def _has_met_conflict(self, write: Invocation, outcome: Outcome) -> bool:
+        return write.f in self.options.versioned and is_conflict(outcome)
 
     def _observe_write(self, write: Invocation, outcome: Outcome) -> None:
         name, value = write.value

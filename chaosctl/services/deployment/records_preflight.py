@@ -5,12 +5,14 @@ from contextlib import suppress
 from itertools import repeat
 from typing import cast
 
+import trio
 from msgspec.structs import replace
 
+from chaosctl.recording.record_versions import CONFLICT
 from chaosctl.recording.records import Operation
 from chaosctl.runner.workloads.records import Records
 from chaosctl.runner.workloads.workload import Invocation
-from chaosctl.services.deployment.preflight import Misfit, WorkloadPreflight, error_text
+from chaosctl.services.deployment.preflight import MAX_PROVOCATIONS, READ_RETRY_S, Misfit, WorkloadPreflight, error_text
 from chaosctl.services.experiment.records import retried_puts
 from chaosctl.support.errors import RunError
 from chaosctl.support.text import as_sentence
@@ -26,6 +28,7 @@ class RecordsPreflight(WorkloadPreflight):
     create, read                 the response must have an ID, at which a read finds the value
     list                         it must have that value
     update, read, list           the read must find the new value, and the list must not have it in another field
+    update with the old version  with `{version}`, the file must understand how the service says "conflict"
     create, delete, read, list   the file must understand how the service says "no such record"
     many creates, list           with `next`, it must have all their values
     """
@@ -39,7 +42,9 @@ class RecordsPreflight(WorkloadPreflight):
         name = await self._create_and_read()
         if "list" in self._http_requests:
             await self._try_list(name)
-        if "update" in self._http_requests:
+        if "update" in self._records.options.versioned:
+            await self._try_versions(name)
+        elif "update" in self._http_requests:
             await self._try_update(name)
         if "delete" in self._http_requests:
             await self._try_delete()
@@ -67,13 +72,52 @@ class RecordsPreflight(WorkloadPreflight):
         return name
 
     async def _try_update(self, name: int) -> None:
-        updates = iter(lambda: self._at_last_node(self._records.update(name)), None)
-        row = await self._send_write("update", updates)
+        row = await self._send_update(name)
         if row.type != "ok":
             raise self._rejected(row, "The record exists, so correct the request.")
+        await self._check_effect(row)
+
+    async def _send_update(self, name: int) -> Operation:
+        updates = iter(lambda: self._at_last_node(self._records.update(name)), None)
+        return await self._send_write("update", updates)
+
+    async def _try_versions(self, name: int) -> None:
+        """Update with the version of a read, and then with the same. A proxy's repeat may cause a conflict too."""
+        for _ in range(MAX_REJECTED_PUTS):
+            await self._send_until_served(repeat(self._follow_up("read", name)))
+            row = await self._send_update(name)
+            if row.type == "ok":
+                await self._check_effect(row)
+                await self._try_outdated_version(row)
+                return
+            await trio.sleep(READ_RETRY_S)
+        advice = "A read has just returned this version, so correct `version` in `read`, or how this request sends it."
+        raise self._rejected(row, advice)
+
+    async def _try_outdated_version(self, update: Operation) -> None:
+        """Send the version of a successful update again. If that takes effect, it is a finding and no wrong file."""
+        advice = "This update had an outdated version. If that response says so, name it in `conflict`."
+        for _ in range(MAX_PROVOCATIONS):
+            try:
+                row = await self._send(self._at_last_node(self._records.rival_of(update.value)))
+            except Misfit as misfit:
+                raise Misfit(f"{misfit} {advice}") from misfit
+            if row.deferred or row.error_label == CONFLICT:
+                return
+            if row.type == "ok" and await self._wait_for_value(*row.value):
+                return
+            if row.type == "ok":
+                exchanges = await self._quote(self._follow_up("read", row.value[0]), "update")
+                problem = f"it changed nothing, but looked like a success: {exchanges}."
+                raise RunError(f"{self._table_path}.operations.update: {problem} {advice}")
+            await trio.sleep(READ_RETRY_S)
+        raise self._rejected(row, advice)
+
+    async def _check_effect(self, row: Operation) -> None:
+        """Raise RunError if the file is the likely reason why no read shows this successful update."""
         # With the body of the create, which has worked, an update without an effect is a finding.
         has_proven_body = self._http_requests["update"].body == self._http_requests["create"].body
-        _name, value = row.value
+        name, value = row.value
         if await self._wait_for_value(name, value):
             # Until now, a field that keeps the first value, such as an ID that we chose, seemed to be the value.
             if "list" in self._http_requests and not await self._wait_for_element(self._listing(), value):

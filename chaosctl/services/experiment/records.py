@@ -5,12 +5,17 @@ from collections.abc import Collection, Mapping
 from typing import Any
 
 from chaosctl.experiment.guarantees import promised_checks
+from chaosctl.experiment.placeholders import placeholders
+from chaosctl.recording.record_versions import VERSION
 from chaosctl.services.experiment.model import OperationTable
 
 RECORDS = "records"
 
 REPEATABLE = ("create", "update")
 """The operations that may have `retries`. A repeated delete could hit the next holder of its ID."""
+
+VERSIONABLE = ("update", "delete")
+"""The operations that may send `{version}`."""
 
 
 def derived_options(operations: Mapping[str, OperationTable], promises: Collection[str]) -> dict[str, Any]:
@@ -25,7 +30,18 @@ def derived_options(operations: Mapping[str, OperationTable], promises: Collecti
         "update_refuses_deleted": refuses_deleted,
         # A node of an eventually consistent service may rightly accept an update before it hears of the delete.
         "races_deletes": refuses_deleted and "delete" in operations and "eventual" not in promises,
+        "versioned": versioned_writes(operations),
     }
+
+
+def versioned_writes(operations: Mapping[str, OperationTable]) -> tuple[str, ...]:
+    """Return the writes that send the version of a read."""
+    return tuple(name for name in VERSIONABLE if name in operations and _sends_version(operations[name]))
+
+
+def _sends_version(write: OperationTable) -> bool:
+    templates = [write.path_by_method(), write.body, write.headers]
+    return any(match["name"] == VERSION for match in placeholders(templates))
 
 
 def records_name(operations: Mapping[str, OperationTable]) -> str:
@@ -47,6 +63,8 @@ def record_checks(operations: Mapping[str, OperationTable], promises: Collection
         checks.append("no-resurrection")
     if derived_options(operations, promises)["retried"]:
         checks.append("at-most-once")
+    if "update" in versioned_writes(operations):
+        checks.append("compare-and-set")
     if "list" in operations:
         checks.append("list-matches-reads")
     return checks

@@ -74,6 +74,7 @@ class Matchers(NamedTuple):
     missing: list[Alternative]
     refused: list[Alternative]
     indeterminate: list[Alternative]
+    conflict: list[Alternative]
 
 
 def alternatives(matcher: object) -> Iterator[Alternative]:

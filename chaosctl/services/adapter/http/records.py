@@ -11,6 +11,7 @@ import msgspec
 
 from chaosctl.experiment.placeholders import PlaceholderValues
 from chaosctl.recording.record_fields import FIELDS, FieldQuery, ListQuery
+from chaosctl.recording.record_versions import VERSION
 from chaosctl.services.adapter.http import doubts
 from chaosctl.services.adapter.http.exchange import Exchange, RequestMismatch
 from chaosctl.services.adapter.http.json_paths import header_named_by, hint_for_id, is_id, last_segment, verbatim_at
@@ -23,6 +24,7 @@ from chaosctl.services.adapter.http.operations import (
 from chaosctl.services.adapter.http.options import HttpOptions, RequestTemplate
 from chaosctl.services.adapter.http.preflight import Expectation, is_preflight
 from chaosctl.services.adapter.http.record_fields import FIELD_REPORT, RecordFields
+from chaosctl.services.adapter.http.record_versions import READ_VERSION, lacking_version, raise_if_conflict, version_in
 from chaosctl.services.adapter.http.session import HttpSession
 from chaosctl.services.adapter.http.setup_values import SharedValues
 from chaosctl.services.adapter.http.statuses import NO_SUCH_RESOURCE_STATUSES
@@ -58,6 +60,9 @@ class RecordOperations(StandardOperations):
             names = [name for name in query.fields if self._is_comparable(name, setup)]
             mask = partial(_masked, session)
             FIELD_REPORT.note_page(self._fields.compare_listed(names, exchange.document, creates, mask))
+        if VERSION in operation:
+            doubts.note_cut_body(exchange, needs_value=False)
+            raise_if_conflict(exchange)
         return exchange
 
     def _placeholder_values(self, session: HttpSession, operation: OperationBody) -> PlaceholderValues:
@@ -102,6 +107,15 @@ class RecordOperations(StandardOperations):
         value = self._value_of(operation, exchange, expected)
         if type(value) is int:
             self._compare_fields(session, operation, exchange, value - self._offset)
+        return value
+
+    def _value_of(self, operation: OperationBody, exchange: Exchange, expected: Expectation | None) -> object:
+        value = super()._value_of(operation, exchange, expected)
+        if exchange.request.version and value is not None:
+            version = version_in(exchange)
+            if version is None and expected and expected.fits(value):
+                raise lacking_version(exchange)
+            READ_VERSION.note(version)
         return value
 
     def _compare_fields(self, session: HttpSession, read: OperationBody, exchange: Exchange, value: int) -> None:

@@ -8,11 +8,13 @@ from collections import Counter
 from chaosctl.experiment.placeholders import placeholders
 from chaosctl.experiment.suggestions import suggestion
 from chaosctl.experiment.toml.positions import KeyPath
+from chaosctl.experiment.validation.options import reject_dates
 from chaosctl.experiment.validation.scope import Scope
 from chaosctl.services.adapter.http.options import RequestTemplate
 from chaosctl.services.adapter.http.sent_fields import SentFields, is_within, name_of
 from chaosctl.services.experiment.model import OperationTable, ServiceExperiment, ServiceTable
-from chaosctl.services.experiment.records import REPEATABLE, derived_options
+from chaosctl.services.experiment.records import REPEATABLE, VERSIONABLE, derived_options, versioned_writes
+from chaosctl.services.experiment.validation.requests import check_json_path, check_matcher, check_placeholders
 
 
 def check_records(scope: Scope[ServiceExperiment], service: ServiceTable, path: KeyPath) -> None:
@@ -23,6 +25,7 @@ def check_records(scope: Scope[ServiceExperiment], service: ServiceTable, path: 
         problem = "follows from the operations of the service. Remove it."
         scope.diagnostics.add(("workload", "options", option), problem, at_key=True)
     _check_ignored_fields(scope, service, path)
+    _check_versions(scope, service, path)
     _check_script(scope, service)
 
 
@@ -62,6 +65,29 @@ def _check_ignored_fields(scope: Scope[ServiceExperiment], service: ServiceTable
         if not any(is_within(name, ignored) for name in names):
             problem = f'the body of `create` has no field "{ignored}".{suggestion(ignored, names)}'
             scope.diagnostics.add((*path, "read", "ignore", number), problem)
+
+
+def _check_versions(scope: Scope[ServiceExperiment], service: ServiceTable, path: KeyPath) -> None:
+    """Require `version` and `{version}` together. Without the second, a run would seem to test a compare-and-set."""
+    read = service.operations.get("read")
+    if read is None:
+        return
+    senders = versioned_writes(service.operations)
+    check_json_path(scope, read.version, (*path, "read", "version"))
+    if read.version and not senders:
+        problem = 'no `update` or `delete` sends it. Add {version} to one, as in headers = { If-Match = "{version}" }.'
+        scope.diagnostics.add((*path, "read", "version"), problem, at_key=True)
+    if senders and not read.version:
+        problem = f'needs `version`, such as "header:ETag" or "revision", because `{senders[0]}` sends {{version}}.'
+        scope.diagnostics.add((*path, "read"), problem, at_key=True)
+
+    for name in service.operations.keys() & VERSIONABLE:
+        conflict, conflict_path = service.operations[name].conflict, (*path, name, "conflict")
+        if conflict is not None and name not in senders:
+            scope.diagnostics.add(conflict_path, "needs a request that sends {version}.", at_key=True)
+        check_matcher(scope, conflict, conflict_path)
+        check_placeholders(scope, conflict, ("key", "version"), conflict_path)
+        reject_dates(conflict, conflict_path, scope.diagnostics)
 
 
 def _check_script(scope: Scope[ServiceExperiment], service: ServiceTable) -> None:
