@@ -126,4 +126,5 @@ def proofs_of_preflight():
 
 def _request(operation):
     [(method, path)] = operation.path_by_method().items()
-    return {"method": method.upper(), "path": path} | operation.model_dump(include={"body", "extract", "missing"})
+    keys = {"body", "extract", "missing", "version", "conflict"}
+    return {"method": method.upper(), "path": path} | operation.model_dump(include=keys)
