@@ -18,7 +18,7 @@ EXPERIMENT = """
 name = "adds"
 workload.kind = "{workload}"
 [system.service]
-start = ["store", "{{port:80}}"]
+start = ["store", "{{port:80}}", "{{peers:80}}"]
 ready = "http://{{listen:80}}/"
 operations.read = {{ get = "/" }}
 operations.add = {{ post = "/", body = "{{{argument}}}" }}

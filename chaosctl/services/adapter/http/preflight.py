@@ -17,9 +17,7 @@ from chaosctl.analysis.facts.values import hashable_set
 from chaosctl.services.adapter.http.exchange import Exchange, RequestMismatch
 from chaosctl.services.adapter.http.json_paths import ABSENT, suggest_path
 from chaosctl.services.adapter.http.numbers import with_integers
-from chaosctl.services.adapter.http.statuses import NO_SUCH_RESOURCE_STATUSES
 from chaosctl.services.adapter.padding import value_named_by
-from chaosctl.support.text import as_sentence
 
 Shape = Literal["a whole number", "a list", "a table of whole numbers"]
 """The kinds of value that operations return, in the words of the error message."""
@@ -123,23 +121,6 @@ class PreflightOrder(NamedTuple):
 def is_preflight(body: dict[str, Any]) -> bool:
     """Return whether the body of a client's message has a `PreflightOrder`."""
     return "preflight" in body
-
-
-def with_advice(mismatch: RequestMismatch, operation: str, expected: Expectation | None) -> str:
-    """Return an error as a sentence. If it has no hint of its own, add what usually helps."""
-    error = as_sentence(str(mismatch))
-    if operation == "list" and not mismatch.hint:
-        advice = "Correct its path." if mismatch.status else "Correct `extract`, or set `next` if it has pages."
-        return f"{error} {advice}" if expected and (expected.after or mismatch.status) else error
-    if expected and expected.after and not mismatch.hint:
-        return f"{error} Correct the path of `{operation}` or `{expected.after}`."
-    if mismatch.status in NO_SUCH_RESOURCE_STATUSES and operation in ("read", "dequeue"):
-        return f"{error} If this means that no value exists, set missing = {mismatch.status}."
-    if expected and expected.is_unwritten and not mismatch.hint:
-        return f"{error} No client has written that key. If this response means so, name it in `missing`."
-    if expected and expected.written and not mismatch.hint:
-        return f"{error} No fault was injected yet. Make `{operation}` in your file return what was written."
-    return error
 
 
 def _is_whole_number(value: object) -> bool:
