@@ -11,6 +11,7 @@ Workloads, the schedule of faults, checks and reports are those of the core. A r
 
     experiment/   fills in the defaults of `[system.services]`, and finds its errors
     compose/      derives those tables from a Compose file
+    openapi/      writes them from an OpenAPI document
     deployment/   prepares the machine, starts the services, and smoke-tests them before the first fault
     adapter/      the process beside each program
     servers/      how to start and use each server that chaosctl knows, such as PostgreSQL

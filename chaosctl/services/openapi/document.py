@@ -1,0 +1,134 @@
+"""Reads an OpenAPI document from JSON or YAML. The document is untrusted, so its size and its shape have limits."""
+
+import json
+import re
+from pathlib import Path
+from typing import Any
+
+import yaml
+
+from chaosctl.support.error_messages import cannot_read
+from chaosctl.support.errors import BadInput, Diagnostic
+
+MAX_BYTES = 20_000_000
+
+MAX_VALUES = 2_000_000
+"""Counts keys too, and a YAML alias as all that it stands for, because a few nested aliases can stand for billions."""
+
+MAX_DEPTH = 100
+
+_TOO_DEEP = f"has more than {MAX_DEPTH} levels of nesting."
+_TOO_MANY = f"has more than {MAX_VALUES:,} keys and values, counting all that its aliases stand for."
+
+
+class _Loader(yaml.CSafeLoader):
+    """Reads the plain values of YAML 1.2, which OpenAPI uses. There, `no`, `12:30` and `2030-01-01` are texts."""
+
+
+_Loader.yaml_implicit_resolvers = {}
+for _tag, _pattern in {
+    "null": r"~|null|Null|NULL|",
+    "bool": r"true|True|TRUE|false|False|FALSE",
+    "int": r"-?(0|[1-9][0-9]{0,30})",
+    "float": r"-?[0-9]+(\.[0-9]+([eE][-+]?[0-9]+)?|[eE][-+]?[0-9]+)",
+    "merge": r"<<",
+}.items():
+    _Loader.add_implicit_resolver(f"tag:yaml.org,2002:{_tag}", re.compile(rf"(?:{_pattern})\Z"), None)
+
+
+def read_document(file: Path) -> dict[str, Any]:
+    """Return a document as plain JSON data. Raises BadInput if it is unreadable, too large, or not OpenAPI."""
+    text = _read_text(file)
+    try:
+        document = _Copier(file).copy(_parse(text, file))
+    except RecursionError:
+        raise BadInput.in_file(file, _TOO_DEEP) from None
+    except ValueError as error:  # Such as an integer with thousands of digits.
+        raise BadInput.in_file(file, f"has a value that cannot be read: {error}") from None
+
+    version = document.get("openapi", document.get("swagger")) if isinstance(document, dict) else None
+    if version is None:
+        problem = 'is no OpenAPI document, because it has no key "openapi" or "swagger". Name the JSON or YAML file.'
+        raise BadInput.in_file(file, problem)
+    if not str(version).startswith(("2", "3")):
+        raise BadInput.in_file(file, "has an unknown version. chaosctl reads OpenAPI 3 and Swagger 2.")
+    return dict(document)
+
+
+def _read_text(file: Path) -> str:
+    if re.match(r"https?:/", str(file)):
+        raise BadInput("--openapi: chaosctl calls no server for the document. Download it, and name the file.")
+    try:
+        with file.open("rb") as stream:
+            content = stream.read(MAX_BYTES + 1)
+    except OSError as error:
+        raise cannot_read(file, error) from None
+    if len(content) > MAX_BYTES:
+        raise BadInput.in_file(file, f"is larger than {MAX_BYTES // 1_000_000} MB.")
+    try:
+        return content.decode(json.detect_encoding(content))  # PowerShell's `>` writes UTF-16.
+    except UnicodeDecodeError:
+        raise BadInput.in_file(file, "is not text in UTF-8. Save it in that encoding.") from None
+
+
+def _parse(text: str, file: Path) -> object:
+    start = text.lstrip()[:1]
+    if start == "<":
+        raise BadInput.in_file(file, "is a web page. Save the JSON or YAML that the page shows, such as /openapi.json.")
+    try:
+        if start == "{":
+            return json.loads(text, strict=False)
+        _check_yaml_limits(text, file)
+        return yaml.load(text, _Loader)  # noqa: S506  # It is a safe loader.
+    except json.JSONDecodeError as error:
+        raise BadInput([Diagnostic(str(file), error.lineno, error.colno, "", f"invalid JSON: {error.msg}.")]) from None
+    except yaml.MarkedYAMLError as error:
+        mark = error.problem_mark
+        line, column = (mark.line + 1, mark.column + 1) if mark else (0, 0)
+        raise BadInput([Diagnostic(str(file), line, column, "", f"invalid YAML: {error.problem}.")]) from None
+    except (yaml.YAMLError, LookupError, AttributeError) as error:  # PyYAML raises the last two for `!!bool x`.
+        raise BadInput.in_file(file, f"invalid YAML: {error}") from None
+
+
+def _check_yaml_limits(text: str, file: Path) -> None:
+    """Measure a document before it is built, because the C loader recurses without a limit, and copies for `<<`."""
+    count = 0
+    size_by_anchor: dict[str | None, int] = {}
+    open_collections: list[tuple[str | None, int]] = []
+    for event in yaml.parse(text, _Loader):
+        if isinstance(event, yaml.CollectionStartEvent):
+            open_collections.append((event.anchor, count))
+            count += 1
+        elif isinstance(event, yaml.CollectionEndEvent):
+            anchor, count_before = open_collections.pop()
+            size_by_anchor[anchor] = count - count_before
+        elif isinstance(event, yaml.AliasEvent):
+            count += size_by_anchor.get(event.anchor, 1)
+        elif isinstance(event, yaml.ScalarEvent):
+            count += 1
+        if len(open_collections) > MAX_DEPTH:
+            raise BadInput.in_file(file, _TOO_DEEP)
+        if count > MAX_VALUES:
+            raise BadInput.in_file(file, _TOO_MANY)
+
+
+class _Copier:
+    """Copies parsed data within the limits, so that all keys are texts and all texts are valid Unicode."""
+
+    def __init__(self, file: Path) -> None:
+        self._file = file
+        self._count = 0
+
+    def copy(self, value: object, depth: int = 0) -> Any:
+        self._count += 1
+        if depth > MAX_DEPTH:  # This also stops an alias that contains itself.
+            raise BadInput.in_file(self._file, _TOO_DEEP)
+        if self._count > MAX_VALUES:
+            raise BadInput.in_file(self._file, _TOO_MANY)
+        if isinstance(value, dict):
+            return {self.copy(str(key)): self.copy(item, depth + 1) for key, item in value.items()}
+        if isinstance(value, list):
+            return [self.copy(item, depth + 1) for item in value]
+        if isinstance(value, str):
+            return value if value.isascii() else value.encode(errors="replace").decode()
+        return value if isinstance(value, int | float) else None

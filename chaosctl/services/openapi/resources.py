@@ -1,0 +1,153 @@
+"""Finds the resources of a document: the kinds of records that one request creates and another reads by ID."""
+
+import re
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from functools import cached_property
+from typing import NamedTuple
+
+from chaosctl.services.openapi.api import PATH_PARAMETER, Api, Operation, shape
+from chaosctl.services.openapi.names import ID_WORDS, last_word, singular, snake_case, squeezed
+from chaosctl.services.openapi.schemas import FieldPath, Schema, extract_path
+
+_ITEM = re.compile(r"(?P<collection>.*/(?P<noun>[^/{}]+))/\{\}(?P<suffix>\.json)?")
+_SAYS_CREATE = re.compile(r"(^|_)(create|add|new|insert|register)s?(_|$)")
+_TASK_RECEIPT = re.compile(r"(task|job|operation)u?id|enqueuedat")
+
+
+class Key(NamedTuple):
+    """How a client learns the ID of a new record."""
+
+    extract: str = ""
+    """Where the response has it. Empty if the client chooses it."""
+    sent_at: FieldPath = ()
+    """The field of the request that chooses it, if there is one."""
+    is_text: bool = False
+    guess: str = ""
+
+
+@dataclass(eq=False)
+class Resource:
+    """A kind of record, such as "order"."""
+
+    name: str
+    collection: str
+    """Its path, by which `--resource` names it."""
+    create: Operation
+    read: Operation
+    updates: list[Operation]
+    delete: Operation | None
+    listing: Operation | None
+
+    @property
+    def is_created_at_its_path(self) -> bool:
+        return shape(self.create.path) == shape(self.read.path)
+
+    @cached_property
+    def key(self) -> Key:
+        if self.is_created_at_its_path:
+            return Key(is_text=True)
+        wanted = PATH_PARAMETER.findall(self.read.path)[-1]
+        names = [squeezed(wanted), squeezed(wanted).removeprefix(squeezed(self.name)), squeezed(self.name + wanted)]
+        if last_word(wanted) in ID_WORDS:
+            names += ["id", "pk"]
+        if path := self._field_named(names, self.create.result):
+            is_id = last_word(path[-1]) in ID_WORDS and not self._has_slash(path)
+            doubt = f"`{path[-1]}` is taken as the ID in {self.read}. It must be one segment of that path."
+            return self._key_at(path, "" if is_id else doubt)
+        if self.create.returns_header("Location"):
+            return Key("header:Location", is_text=True)
+
+        likely = [*snake_case(wanted).split("_or_"), last_word(wanted), *ID_WORDS, "slug", "key", "number", "name"]
+        if path := self._field_named(["number"] if wanted == "index" else likely, self.create.result):
+            return self._key_at(path, f"The response of {self.create} has no `{wanted}`. Is `{path[-1]}` that ID?")
+        sent = self._sent_field_named(names)
+        if sent and (last_word(sent[-1]) not in ID_WORDS or sent[0] in self.create.body.required):
+            is_text = self.create.body.fields[sent].type != "integer"
+            return Key("", sent, is_text, f"Clients choose the ID, if `{sent[-1]}` is the `{wanted}` of {self.read}.")
+        path = self._field_named([*names, *ID_WORDS], self.read.result) or ("id",)
+        guess = f'The document does not say where {self.create} returns the ID. It may also be "header:Location".'
+        return Key(extract_path(path), guess=guess)
+
+    def guesses_about_create(self) -> Iterator[str]:
+        create = self.create
+        if "201" not in create.statuses and not _SAYS_CREATE.search(snake_case(create.title)):
+            yield f"The document does not say that {create} creates a record."
+        elif not self.is_created_at_its_path and shape(create.path) != shape(self.collection):
+            yield f"{create} is taken to create what {self.read} returns."
+        new_fields = create.result.properties.keys() - self.read.result.properties.keys()
+        is_receipt = any(_TASK_RECEIPT.fullmatch(squeezed(name)) for name in new_fields)
+        if "202" in create.statuses or (is_receipt and squeezed(self.name) not in ("task", "job")):
+            yield f"{create} may only queue the write. chaosctl expects that a read finds the record at once."
+        if self.key.guess:
+            yield self.key.guess
+
+    def _key_at(self, path: FieldPath, guess: str) -> Key:
+        sent = self._sent_field_named([squeezed(path[-1])])
+        is_chosen = sent and (last_word(path[-1]) not in ID_WORDS or sent[0] in self.create.body.required)
+        is_text = self.create.result.fields[path].type == "string"
+        return Key(extract_path(path), sent if is_chosen else (), is_text, guess)
+
+    def _has_slash(self, path: FieldPath) -> bool:
+        field = self.create.result.fields[path]
+        return field.text("format").startswith(("uri", "iri")) or any("/" in str(each) for each in field.examples)
+
+    def _sent_field_named(self, names: Sequence[str]) -> FieldPath:
+        path = self._field_named(names, self.create.body)
+        return path if path and not self.create.body.fields[path].is_read_only else ()
+
+    def _field_named(self, names: Sequence[str], schema: Schema) -> FieldPath:
+        """Return the field of the record that has the earliest of these names, or ()."""
+        path_by_name: dict[str, FieldPath] = {}
+        for path, field in schema.own_fields(self.name).items():
+            if field.is_scalar:
+                path_by_name.setdefault(squeezed(path[-1]), path)
+        return next((path_by_name[name] for name in names if name in path_by_name), ())
+
+
+def find_resources(api: Api) -> list[Resource]:
+    """Return each GET of a path such as /notes/{id} for which some request seems to create the record."""
+    operations = api.operations
+    posts_by_noun: dict[str, Operation] = {}
+    for (method, path), operation in operations.items():
+        if method == "post" and ("get", path + "/{}") not in operations:
+            posts_by_noun.setdefault(singular(snake_case(path.rpartition("/")[2])), operation)
+
+    resources = []
+    for (method, path), read in operations.items():
+        item = _ITEM.fullmatch(path)
+        if method != "get" or not item:
+            continue
+        name = singular(snake_case(item["noun"]))
+        collection = item["collection"] + (item["suffix"] or "")
+        if create := _create_of(api, collection, path) or posts_by_noun.get(name):
+            writes = [operations.get((method, path)) for method in ("patch", "put")]
+            put_to_collection = operations.get(("put", collection))  # It has the ID in its body.
+            if put_to_collection and put_to_collection is not create and "id" in put_to_collection.body.properties:
+                writes.append(put_to_collection)
+            writes.append(operations.get(("post", path)))
+            resource = Resource(
+                name=name or "record",
+                collection=read.path.rpartition("/{")[0] + (item["suffix"] or ""),
+                create=create,
+                read=read,
+                updates=[write for write in writes if write and not (write is create and write.method == "post")],
+                delete=operations.get(("delete", path)),
+                listing=operations.get(("get", collection)),
+            )
+            resources.append(resource)
+    return resources
+
+
+def _create_of(api: Api, collection: str, item: str) -> Operation | None:
+    """Return the likeliest request to create a record. One that says so comes before one that does not."""
+    places = [("post", collection), ("put", item), ("put", collection), ("post", item)]
+    places += [("post", f"{collection}/{verb}") for verb in ("create", "new", "add")]
+    candidates = [api.operations[place] for place in places if place in api.operations]
+    post = api.operations.get(("post", collection))
+    if post and post.body.properties:
+        return post
+    for operation in candidates:
+        if "201" in operation.statuses or _SAYS_CREATE.search(snake_case(operation.title)):
+            return operation
+    return post
