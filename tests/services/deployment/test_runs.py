@@ -168,9 +168,10 @@ def test_an_external_store_can_be_tested_repeatedly(tmp_path, running_store):
 duration = "500ms"
 [system.service]
 endpoints = ["{running_store}"]
+setup = [{{ put = "/kv/table", body = "7" }}, {{ get = "/kv/table", extract = "$", as = "table" }}]
 [system.service.operations]
-read = {{ get = "/kv/{{key}}", missing = 404 }}
-write = {{ put = "/kv/{{key}}", body = "{{value}}" }}
+read = {{ get = "/kv/{{table}}-{{key}}", missing = 404 }}
+write = {{ put = "/kv/{{table}}-{{key}}", body = "{{value}}" }}
 """
     )
     for _ in range(2):  # The second run must not take the values of the first one for a violation.

@@ -67,6 +67,13 @@ def test_a_value_may_come_from_a_header(service, shared, header, text, value):
     assert json.loads(service.requests[-1].body) == [value]
 
 
+def test_a_name_may_be_that_of_a_field_of_our_own_messages(service, shared):
+    shared |= {"setup_names": ["type"]}
+    set_up(service, shared, 7, [SIGN_UP | {"name": "type"}])
+    outcome_of(service.driver(write={"path": "/types/{type}"}, **shared), WRITE)
+    assert service.requests[-1].path == "/types/7"
+
+
 def test_a_form_encodes_the_value(service, shared):
     set_up(service, shared, "a&b+c")
     write = {"body": "user={user}", "headers": {"Content-Type": "application/x-www-form-urlencoded"}}
