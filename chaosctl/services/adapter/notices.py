@@ -16,7 +16,7 @@ class _Notices:
         self.report_limit: Callable[[str, str], None] = lambda _why, _advice: None
         """Takes which limit of chaosctl a response has exceeded, and what to do about it. The run then ends."""
         self.report_second_page: Callable[[], None] = lambda: None
-        """Says that `next` has led to a further page with items."""
+        """Says that a list has had a further page with items."""
 
 
 NOTICES = _Notices()

@@ -30,7 +30,7 @@ class RecordsPreflight(WorkloadPreflight):
     update, read, list           the read must find the new value, and the list must not have it in another field
     update with the old version  with `{version}`, the file must understand how the service says "conflict"
     create, delete, read, list   the file must understand how the service says "no such record"
-    many creates, list           with `next`, it must have all their values
+    many creates, list           with pages, it must have all their values
     """
 
     @property

@@ -5,6 +5,7 @@ It appends each change to a log before it responds, so it survives a crash of it
     form        a create gets a 303 to its record, and an update or a delete a 303 to the list
     soft        a deleted record is still returned, with "deleted": true
     repeats     a proxy sends every second delete twice, beginning with the first
+    skips       with `pages`, each page after the first begins one record too late
     pages       a list has seven records on each page, with a cursor, a URL, and the header Link
     lags        a list shows the records as they were three seconds ago
 
@@ -54,7 +55,8 @@ class Store:
         if collection != "notes":
             return 404, {}, {}
         if method == "GET" and not name:
-            return self.page(int(parse_qs(url.query).get("after", ["0"])[0]))
+            start = int(parse_qs(url.query).get("after", ["0"])[0])
+            return self.page(start + 1 if start and "skips" in self.words else start)
         if method != "GET" and key in self.ids_by_key:
             return self.done(method, self.ids_by_key[key])
         if method == "POST":

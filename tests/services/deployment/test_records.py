@@ -24,6 +24,7 @@ CRASH = '[{ kind = "crash", target = "n1", at = "1s", duration = "100ms" }]'
 
 FROM_HEADER = {"create": 'post = "/notes", body = { text = "{value}" }, extract = "header:Location"'}
 SOFT = {"read": 'get = "/notes/{key}", extract = "text", missing = [404, { deleted = true }]'}
+BY_OFFSET = {"list": 'get = "/notes?after={offset}", extract = "items.*.text"'}
 
 
 def paged(keys):
@@ -62,6 +63,8 @@ def _short_waits(monkeypatch):
         ("pages", {}, "unknown"),
         ("forgets-index", paged("next = false"), "fail"),
         ("forgets-index pages", paged('next = "url"'), "fail"),
+        ("pages", BY_OFFSET, "pass"),
+        ("pages skips", BY_OFFSET, "fail"),
     ],
 )
 def test_a_list_fails_only_if_neither_time_nor_a_page_explains_it(on_processes, monkeypatch, words, changes, result):
@@ -124,6 +127,7 @@ def test_a_script_names_records_by_their_first_value(on_processes):
         ("", {"list": 'get = "/note"'}, "list: .*Correct its path"),
         ("", {"list": 'get = "/notes", extract = "items"'}, r'list: .*extract = "items.\*.text"'),
         ("pages", paged('next = "link"'), "list: .*Correct `next`"),
+        ("pages", {"list": BY_OFFSET["list"].replace("after", "skip")}, "list: .*name of its parameter"),
         ("pages", paged('next = "cursor"'), "list: .*`next_parameter`"),
         ("pages", paged('next = "cursor", next_parameter = "from"'), "list: .*`next_parameter`"),
     ],

@@ -48,7 +48,14 @@ def test_updates_race_with_deletes_only_if_every_node_must_reject_them(keys, rac
 
 
 @pytest.mark.parametrize(
-    ("keys", "paging"), [("", "undeclared"), (", next = false", "none"), (', next = "links.next"', "next")]
+    ("keys", "paging"),
+    [
+        ("", "undeclared"),
+        (", next = false", "none"),
+        (', next = "links.next"', "next"),
+        (', headers = { Page = "{page}" }', "next"),
+        (', body = { skip = "{offset}" }', "next"),
+    ],
 )
 def test_the_checks_learn_what_the_file_says_about_pages(keys, paging):
     listing = f'{{ get = "/notes"{keys} }}'
@@ -85,6 +92,10 @@ operations = { create = { post = "/orders/{id}" }, delete = { delete = "/carts/{
         ((CREATE, 'read = { get = "/{key}", next = false }'), "", "operations.read.next"),
         ((CREATE, READ, 'list = { get = "/", next = true }'), "", "operations.list.next"),
         ((CREATE, READ, 'list = { get = "/", next = false, next_parameter = "a" }'), "", "list.next_parameter"),
+        ((CREATE, READ, 'list = { get = "/{page}", next = false }'), "", "operations.list.next"),
+        ((CREATE, READ, 'list = { get = "/{offset}", next = "next" }'), "", "operations.list.next"),
+        ((CREATE, READ, 'list = { post = "/{page}", body = { skip = "{offset}" } }'), "", "operations.list"),
+        ((CREATE, 'read = { get = "/{key}?page={page}" }'), "", "operations.read.get"),
         (ALL, 'workload.options.sends = ["create"]', "workload.options.sends"),
         ((CREATE, READ), script(("create", 1), ("delete", 1)), r"script\[1\].f"),
         ((CREATE, READ), script(("create", 1), ("create", 1)), r"script\[1\].value"),
@@ -128,6 +139,7 @@ def test_a_store_or_set_that_can_delete_is_tested_for_it(operations, options, sh
     [
         (STORE, "workload.options.deletes = 0.1", "operations"),
         (('read = { get = "/", next = "next" }', *SET[1:]), "", "operations.read.next"),
+        (('read = { get = "/{page}" }', *SET[1:]), "", "operations.read"),
     ],
 )
 def test_deletes_need_their_request_and_whole_reads(operations, keys, place):

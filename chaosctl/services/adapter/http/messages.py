@@ -321,4 +321,7 @@ def _read_zlib(body: bytes, max_bytes: int) -> bytes:
 
 def _check_size(size: int) -> None:
     if size > MAX_RESPONSE_BYTES:
-        raise TooLarge(f"more than {MAX_RESPONSE_BYTES >> 20} MiB", "Use a smaller response, or pages with `next`.")
+        raise TooLarge(
+            f"more than {MAX_RESPONSE_BYTES >> 20} MiB",
+            "Use a smaller response, or pages with `next`, {page} or {offset}.",
+        )

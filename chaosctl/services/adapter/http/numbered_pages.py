@@ -18,7 +18,7 @@ So page 0 is the first exactly if it has an item that the pages from 1 lack. The
 adapters share the result.
 
 A create or a delete between two requests shifts items across the edge of a page, so that a correct service seems to
-repeat or skip one. We blame the service only for what it does twice in the same way.
+repeat or skip one. So we read a list again, and blame the service only for what it does while its rows stay the same.
 """
 
 import time
@@ -28,6 +28,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from functools import cached_property
 from http import HTTPStatus
+from itertools import chain
 from typing import NamedTuple
 
 import msgspec
@@ -35,7 +36,6 @@ import msgspec
 from chaosctl.experiment.placeholders import OFFSET, PAGE
 from chaosctl.services.adapter.http.exchange import Exchange, RequestMismatch
 from chaosctl.services.adapter.http.pages import MAX_LIST_CHARS, MAX_PAGES, check_size
-from chaosctl.services.adapter.http.preflight import Expectation
 from chaosctl.services.adapter.notices import NOTICES
 from chaosctl.services.adapter.shared_state import SharedState
 from chaosctl.services.servers.system import Indeterminate
@@ -97,45 +97,53 @@ class _Pass(NamedTuple):
     def content(self) -> list[tuple[str, ...]]:
         return [page.content for page in self.pages]
 
+    @property
+    def item_texts(self) -> list[str]:
+        return list(map(repr, chain.from_iterable(page.items for page in self.pages)))
+
+
+class Listing(NamedTuple):
+    """A whole list: its pages as last read, and its values."""
+
+    pages: list[Page]
+    values: list[object]
+
 
 class NumberedList:
-    """Reads the list for one operation. `placeholder` is PAGE or OFFSET. Only the preflight has `expected`."""
+    """Reads the list for one operation. `placeholder` is PAGE or OFFSET."""
 
     def __init__(
-        self, placeholder: str, fetch: FetchNumbered, proof: SharedState[PagingProof], expected: Expectation | None
+        self, placeholder: str, fetch: FetchNumbered, proof: SharedState[PagingProof], *, is_preflight: bool
     ) -> None:
         self._placeholder = placeholder
         self._fetch = fetch
         self._proof = proof
-        self._expected = expected
+        self._is_preflight = is_preflight
         self._start_s = time.monotonic()
 
-    def read(self, *, is_set: bool) -> tuple[Exchange, list[object]]:
-        """Return the first exchange, and the values of all pages. Raises Rejected, Indeterminate or TooLarge."""
+    def read(self, *, is_set: bool) -> Listing:
+        """Return the whole list. Raises Rejected, Indeterminate or TooLarge."""
         passes = [self._read_once()]
         # A set only grows, so a shift skips nothing. It is read under load, where a second pass would be latency.
         may_shift = len(passes[0].pages) > 1 and not (is_set and self._proof.read().has_second_page)
-        if may_shift or self._expected:
-            while len(passes) < MAX_PASSES and not _is_settled(passes):
+        if may_shift or self._is_preflight:
+            while len(passes) < MAX_PASSES and _pass_at_rest(passes) is None:
                 passes.append(self._read_once())
             self._prove(passes)
 
-        pages = passes[-1].pages
-        if _is_settled(passes) and not is_set:
-            values = [value for page in pages for value in page.values]
-        else:
-            values = _merged_values(passes)
-        if self._expected:
-            self._check(self._expected, pages, values)
-        return pages[0].exchange, values
+        at_rest = _pass_at_rest(passes)
+        if at_rest is None or is_set:
+            return Listing(passes[-1].pages, _merged_values(passes))
+        return Listing(at_rest.pages, list(chain.from_iterable(page.values for page in at_rest.pages)))
 
     def _prove(self, passes: Sequence[_Pass]) -> None:
         """Share what the last two passes agree on. The last list of the preflight is the longest, and so decides."""
         before, last = passes[-2:]
-        if self._expected and last.first_page is not None and last.first_page == before.first_page:
+        if self._is_preflight and last.first_page is not None and last.first_page == before.first_page:
             self._proof.update(lambda old: msgspec.structs.replace(old, first_page=last.first_page))
         # If the service ignores the placeholder, its one page may change between two requests, and so look like two.
-        if _is_settled(passes) and len(set(last.content)) > 1:
+        at_rest = _pass_at_rest(passes)
+        if at_rest and len(set(at_rest.content)) > 1:
             NOTICES.report_second_page()
             self._proof.update(lambda old: msgspec.structs.replace(old, has_second_page=True))
 
@@ -143,7 +151,7 @@ class NumberedList:
         if self._placeholder == OFFSET:
             return _Pass(self._pages_from(0, self._fetch(0)))
         first_page = self._proof.read().first_page
-        if first_page is None or self._expected:
+        if first_page is None or self._is_preflight:
             return self._read_from_either_start()
         return _Pass(self._pages_from(first_page, self._fetch(first_page)))
 
@@ -170,7 +178,7 @@ class NumberedList:
             if not mismatch.status:
                 raise
         except Indeterminate as error:  # A negative OFFSET is an error in SQL. Under faults, a 500 proves nothing.
-            if not (self._expected and error.status == HTTPStatus.INTERNAL_SERVER_ERROR):
+            if not (self._is_preflight and error.status == HTTPStatus.INTERNAL_SERVER_ERROR):
                 raise
         return None
 
@@ -221,61 +229,29 @@ class NumberedList:
             return self._fetch(FAR_BEYOND_END[self._placeholder]).content == page.content
         return False
 
-    # Errors in the file. Any other gap or repeat is left to the checks.
 
-    def _check(self, expected: Expectation, pages: Sequence[Page], values: list[object]) -> None:
-        """Raise RequestMismatch if the pages show that the placeholder is in the wrong place."""
-        first = pages[0]
-        if self._placeholder == PAGE and _advances_by_one_item(pages):
-            why = f"{pages[1].exchange.summary} begins with the second item of the page before it."
-            raise RequestMismatch(why, hint=f" The service takes an offset, so write {{{OFFSET}}} for {{{PAGE}}}.")
-        lacking = [value for value in expected.written if value not in values] if expected.has_pages else []
-        if lacking and self._placeholder == OFFSET and self._takes_page_numbers(first):
-            why = f"{first.exchange.summary} and its further pages lack {len(lacking)} written values."
-            raise RequestMismatch(why, hint=f" The service takes page numbers, so write {{{PAGE}}} for {{{OFFSET}}}.")
-        advice = f" No other {{{self._placeholder}}} has led to further items, so correct the name of its parameter."
-        if lacking and len(pages) == 1:
-            why = f"{first.exchange.summary} lacks {len(lacking)} of {len(expected.written)} written values."
-            raise RequestMismatch(why, hint=advice)
-        if expected.after or expected.has_pages:  # Until then, a list that lags may have only older values.
-            try:
-                expected.check(values, pages[-1].exchange if not values else first.exchange)
-            except RequestMismatch as mismatch:
-                if mismatch.hint or len(pages) > 1 or not first.items:
-                    raise
-                raise RequestMismatch(str(mismatch), hint=f"{advice} Or correct `extract`.") from mismatch
+def _pass_at_rest(passes: Sequence[_Pass]) -> _Pass | None:
+    """Return a pass during which no row came or went, or None if we know of none.
 
-    def _takes_page_numbers(self, first: Page) -> bool:
-        """Return whether the position 2 skips a whole page. We avoid 1, which may be the same page as 0."""
-        position = 2
-        if len(first.items) <= position:
-            return False
-        page = self._page_after(first, position)
-        return page is not None and not any(item in first.items for item in page.items) and not _overlap(first, page)
-
-
-def _is_settled(passes: Sequence[_Pass]) -> bool:
-    """Return whether the last two passes have found the same pages."""
-    return len(passes) > 1 and passes[-1].content == passes[-2].content
-
-
-def _overlap(page: Page, other: Page) -> bool:
-    return page.has_distinct_values and any(value in page.values for value in other.values)
-
-
-def _advances_by_one_item(pages: Sequence[Page]) -> bool:
-    """Return whether the second page is the first without its first item. With two items, that may be a bug."""
-    if len(pages) == 1 or not pages[0].has_distinct_values:
-        return False
-    rest = pages[0].values[1:]
-    return len(rest) > 1 and pages[1].values[: len(rest)] == rest
+    Two passes that agree are such. So are passes that differ only in the order of the same rows, as with a sort key
+    that has ties. Their skips and repeats are the service's own, so we return the one that has the most.
+    """
+    if len(passes) > 1 and passes[-1].content == passes[-2].content:
+        return passes[-1]
+    if len(passes) < MAX_PASSES:
+        return None
+    items = [each.item_texts for each in passes]
+    row_count = len(items[0])
+    if any(len(each) != row_count for each in items) or len(set(chain.from_iterable(items))) > row_count:
+        return None
+    return min(passes, key=lambda each: len(set(each.item_texts)))
 
 
 def _merged_values(passes: Sequence[_Pass]) -> list[object]:
     """Return each value that any pass has found, as often as it is on one page, because a shift repeats it on two."""
     values = []
     counts: Counter[str] = Counter()
-    for page in (page for each in reversed(passes) for page in each.pages):
+    for page in chain.from_iterable(each.pages for each in reversed(passes)):
         counts_on_page: Counter[str] = Counter()
         for value in page.values:
             key = repr(value)

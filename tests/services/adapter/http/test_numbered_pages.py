@@ -80,8 +80,8 @@ def test_a_restarted_adapter_begins_at_the_proven_page(server, start, second_pag
 
 @pytest.mark.parametrize("style", ["spring", "rest framework", "gitea", "get_page", "offset"])
 def test_a_bug_at_the_edges_of_pages_reaches_the_checks(start, second_pages, style):
-    for bug, shows in (("skips", lambda counts: counts[104] == 0), ("repeats", lambda counts: counts[103] == 2)):
-        pager = Pager(style, new_rows(11), size=4, bug=bug)
+    for bug, shows in (("skips", lambda counts: counts[103] == 0), ("repeats", lambda counts: counts[102] == 2)):
+        pager = Pager(style, new_rows(11), bug=bug)
         new_adapter = start(pager)
         assert "values" in preflight(new_adapter(), written=pager.values, has_pages=True)
         assert shows(Counter(send(new_adapter())["values"])), bug
@@ -107,6 +107,22 @@ def test_rows_of_others_that_shift_the_pages_neither_hide_nor_repeat_a_row(start
 
     pager.before_request = shift
     assert sorted(ours(send(new_adapter())["values"])) == ours(pager.values)
+
+
+@pytest.mark.parametrize("style", ["spring", "gitea", "offset"])
+def test_an_order_that_changes_with_each_request_is_not_taken_for_a_shift(start, style):
+    pager = Pager(style, new_rows(30), size=10)
+    new_adapter = start(pager)
+    preflight(new_adapter())
+    random = Random(1)
+    pager.before_request = lambda: random.shuffle(pager.rows)
+    values = send(new_adapter())["values"]
+    assert len(set(values)) < len(values) == 30
+
+
+def test_a_wrong_extract_is_corrected_from_the_page_that_has_the_value(start):
+    pager = Pager("gitea", [{"id": number} for number in range(3)] + new_rows(1), extract="items.*.txet")
+    assert '"items.*.text"' in preflight(start(pager)(), written=[100], after="create")["text"]
 
 
 @pytest.mark.parametrize("style", ["spring", "get_page", "offset"])
