@@ -27,6 +27,7 @@ IN_THIS_PROCESS = {
     "list": ("patterns", 0, "two-phase-commit"),
     "new": ("mine --pattern paxos", 0, "mine.toml"),
     "validate": ("ask.toml", 0, "valid"),
+    "preflight": ("ask.toml", 0, "chaosctl run ask.toml"),
     "play": ("", 0, "split-brain"),
     "run": ("ask.toml --simulate", 0, "PASS"),
     "sweep": ("ask.toml --seeds 1 --workers 1", 0, "PASS"),

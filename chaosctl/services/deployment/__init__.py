@@ -7,6 +7,7 @@ In the order of a run:
     deployment.py       starts the nodes, and adapter_router.py carries what clients say to their adapters
     migrations.py       notices a container that exits when it is done
     preflight.py        tries each operation, so that an error in the file never becomes a verdict
+    preflight_only.py   ends there, for `chaosctl preflight`
     steps.py            applies the faults of a file with `wait_for_recovery` one at a time, with a recovery after each
     checkpoints.py      begins a plan without a fault, and judges the recording after each of its steps
     step_fitting.py     fits such a step to the system and the machine
