@@ -80,7 +80,8 @@ def _pagings_of(listing: Operation) -> Iterator[Paging]:
         yield Paging(query | {offset.name: "{offset}"}, {}, f"`{offset.name}` is taken as the records to skip.")
     if link:
         yield Paging(query, {"next": extract_path(link)}, f"`{link[-1]}` is taken as the URL of the next page.")
-    yield Paging({}, {}, f"The document shows no next page of {listing}. Add `next`, or next = false if there is none.")
+    advice = "Add `next`, {page} or {offset}, or next = false if there is none."
+    yield Paging({}, {}, f"The document shows no next page of {listing}. {advice}")
 
 
 def _page_size(schema: Schema) -> object:

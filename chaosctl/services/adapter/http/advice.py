@@ -98,7 +98,11 @@ def _advice_for_operation(mismatch: RequestMismatch, operation: str, expected: E
     if operation == "list":
         if mismatch.status:
             return Advice("Correct its path.", path_key)
-        return Advice("Correct `extract`, or set `next` if it has pages.", "extract") if expected.after else Advice("")
+        if expected.after:
+            return Advice(
+                "Correct `extract`. If the list has pages, set `next`, or write {page} or {offset}.", "extract"
+            )
+        return Advice("")
     return _advice_for_read(mismatch.status, operation, expected)
 
 
