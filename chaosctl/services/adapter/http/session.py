@@ -32,7 +32,7 @@ from chaosctl.services.adapter.http.messages import RelayedRequest, Response
 from chaosctl.services.adapter.http.options import HttpOptions, NodeAddress, RequestTemplate
 from chaosctl.services.adapter.http.redirects import Redirects, stop_at_secret
 from chaosctl.services.adapter.http.setup_values import SetupValues, extracted_value
-from chaosctl.services.adapter.http.statuses import LOGIN_REQUIRED_STATUSES, REDIRECT_STATUSES
+from chaosctl.services.adapter.http.statuses import BAD_BODY_STATUSES, LOGIN_REQUIRED_STATUSES, REDIRECT_STATUSES
 from chaosctl.services.adapter.http.tokens import tokens_in
 from chaosctl.services.adapter.limits import TooLarge
 from chaosctl.services.adapter.notices import NOTICES
@@ -45,6 +45,9 @@ MAX_REDIRECTS = 5
 
 MAX_SHOWN_CHARACTERS = 300
 """How much of a body an error message quotes."""
+
+MAX_REJECTION_CHARACTERS = 1000
+"""The same for the rejection of a body, which may list many fields. FastAPI needs over 100 characters for each."""
 
 CREDENTIAL_HEADERS = ("authorization", "proxy-authorization", "cookie")
 """The headers whose values are secrets, whatever they look like."""
@@ -330,7 +333,8 @@ class HttpSession:
         if is_html and body.lstrip().startswith(b"<"):  # Express calls any text HTML.
             # Markup may hide a secret or be part of one, so we mask both the page and its text.
             body = visible_text(self.masked_text(body)).encode(errors="replace") or body
-        return f"status {response.status} {self._quote(body)}".rstrip()
+        limit = MAX_REJECTION_CHARACTERS if response.status in BAD_BODY_STATUSES else MAX_SHOWN_CHARACTERS
+        return f"status {response.status} {self._quote(body, limit)}".rstrip()
 
     def describe_request(self, request: RequestTemplate, values: PlaceholderValues, received: Jar = ()) -> str:
         """Return the method, the path and the start of the body. Headers are left out, because they hold logins."""
@@ -349,10 +353,10 @@ class HttpSession:
         summary = f"{toml_key}: {exchanged}"
         return Exchange(request, self.values(), response, parse_body(response.body), lambda: summary)
 
-    def _quote(self, body: bytes) -> str:
+    def _quote(self, body: bytes, limit: int = MAX_SHOWN_CHARACTERS) -> str:
         """Return the start of a body in quotes and without secrets, or "" if it is empty."""
         text = self.masked_text(body)
-        return text and repr(text[:MAX_SHOWN_CHARACTERS])
+        return text and repr(text[:limit])
 
     def masked_text(self, body: bytes) -> str:
         """Return a body as text, with secrets, tokens and cookies masked."""
