@@ -71,10 +71,14 @@ def _late_updates(record: RecordHistory) -> Iterator[_LateUpdate]:
         if any(call.outcome == "info" or (call.is_deferred and not is_shown) for call in attempts):
             yield _LateUpdate(record, value, END_OF_TIME)
             continue
-        # One that found nothing, or met a conflict, may be a proxy's repeat of one that took effect.
-        effective = [call for call in attempts if call.outcome == "ok" or call.error == MISSING or is_conflict(call)]
+        effective = filter(_may_have_taken_effect, attempts)
         if ends := [call.last.index for call in effective if record.may_be_deleted_by(call)]:
             yield _LateUpdate(record, value, max(ends))
+
+
+def _may_have_taken_effect(update: Call) -> bool:
+    """An update that found nothing, or met a conflict, may be a proxy's repeat of one that took effect."""
+    return update.outcome == "ok" or update.error == MISSING or is_conflict(update)
 
 
 def _may_reach(update: _LateUpdate, other: RecordHistory, create: Call) -> bool:

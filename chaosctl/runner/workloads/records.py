@@ -297,12 +297,16 @@ class Records(Workload):
         yield from super().opening(count, random)
 
     def _version_races(self, count: int, random: Random) -> Iterator[list[Invocation]]:
-        """Yield reads, each followed by `count` updates with its version. Any two of them may meet in the service."""
+        """Yield reads, each followed by `count` updates with its version.
+
+        They go to the nodes in turn, because a mutex inside a process hides the bug if one node gets them all.
+        """
         for _ in range(OPENING_VERSION_RACES):
             if record := self._pick(random, lambda each: each.is_live):
                 yield [self.read(record.name)]
                 if self._may_update(record):
-                    yield [self.update(record.name) for _ in range(count)]
+                    nodes = islice(cycle(random.sample(self.nodes, len(self.nodes))), count)
+                    yield [replace(self.update(record.name), node=node) for node in nodes]
 
     def _whole_life(self, *, races_delete: bool) -> Iterator[list[Invocation]]:
         """Create, update and delete a record. Every node reads it in between, so that a cache has an old value."""
