@@ -35,13 +35,18 @@ class Rivals(NamedTuple):
     base: VersionedValue
     effects: list[Effect]
     """In the order of their proofs. Each but one is a lost update."""
-    conflicts: list[Call]
-    """The attempts of the other updates that were rejected for their version."""
+    others: list[Call]
+    """The attempts of the other updates."""
+
+    @property
+    def losers(self) -> list[Call]:
+        """Those of the others that were in flight together with an update that took effect."""
+        return [call for call in self.others if any(_overlap(effect.update, call) for effect in self.effects)]
 
     @property
     def has_raced(self) -> bool:
-        """Whether the service had to choose between two updates that were in flight at the same time."""
-        return any(_overlap(effect.update, conflict) for effect in self.effects for conflict in self.conflicts)
+        """Whether the service had to choose between two updates, and has rejected one for its version."""
+        return any(map(is_conflict, self.losers))
 
 
 @cached_per_recording
@@ -61,7 +66,7 @@ def rivals_of(recording: Recording) -> list[Rivals]:
 
 def _rivals(record: RecordHistory, base: VersionedValue, calls: list[Call], first_reads: dict[int, Call]) -> Rivals:
     effects = []
-    conflicts: list[Call] = []
+    others = []
     for value, attempts in grouped(calls, lambda call: call.invoked.value[1]).items():
         if acknowledged := [call for call in attempts if call.outcome == "ok" and not call.is_deferred]:
             first = min(acknowledged, key=_end_index)
@@ -69,8 +74,8 @@ def _rivals(record: RecordHistory, base: VersionedValue, calls: list[Call], firs
         elif value in first_reads:
             effects.append(Effect(attempts[0], proof=first_reads[value]))
         else:
-            conflicts += filter(is_conflict, attempts)
-    return Rivals(record, base, sorted(effects, key=lambda effect: effect.proof.last.index), conflicts)
+            others += attempts
+    return Rivals(record, base, sorted(effects, key=lambda effect: effect.proof.last.index), others)
 
 
 def _end_index(call: Call) -> int:

@@ -1,5 +1,6 @@
 """The check `compare-and-set`. `facts/record_versions.py` has the exact rule."""
 
+from collections import Counter
 from collections.abc import Iterator
 
 from msgspec.structs import replace
@@ -7,9 +8,10 @@ from msgspec.structs import replace
 from chaosctl.analysis.checks.check import Check, Timing
 from chaosctl.analysis.checks.evidence import MAX_VALUE_CHARS, caller_name, count_text, key_name, operation_evidence
 from chaosctl.analysis.checks.needs import OfDataType, Sent
+from chaosctl.analysis.facts.deletes import is_conflict
 from chaosctl.analysis.facts.record_versions import Effect, Rivals, rivals_of
 from chaosctl.analysis.findings.advice import not_applicable, too_few_operations
-from chaosctl.analysis.findings.result import Anomaly, CheckResult, Damage, Evidence, Rank, passed, violated
+from chaosctl.analysis.findings.result import Anomaly, CheckResult, Damage, Evidence, Rank, passed, untested, violated
 from chaosctl.recording.recording import Recording
 from chaosctl.support.text import printable, shorten
 
@@ -41,9 +43,22 @@ class CompareAndSet(Check):
             return too_few_operations(recording, "No update with a version took effect.")
         race_count = sum(rivals.has_raced for rivals in all_rivals)
         if not race_count:
-            return too_few_operations(recording, "No update met a conflict in a race with one that took effect.")
+            return _without_race(recording, all_rivals)
         why = f"In {count_text(race_count, 'race')} of updates with one version, only one took effect."
         return passed(why, races=race_count)
+
+
+def _without_race(recording: Recording, all_rivals: list[Rivals]) -> CheckResult:
+    """Return the unknown result. A service may respond to the loser of a race otherwise than to an outdated version."""
+    why = "No update met a conflict in a race with one that took effect."
+    statuses = Counter(call.last.status for rivals in all_rivals for call in rivals.losers if call.last.status)
+    if not statuses:
+        return too_few_operations(recording, why)
+    [(status, count)] = statuses.most_common(1)
+    conflict_statuses = {call.last.status for rivals in all_rivals for call in rivals.others if is_conflict(call)}
+    matcher = sorted({status, *conflict_statuses})
+    result = untested(f"{why} {count_text(count, 'update')} that lost a race got status {status}.")
+    return result.with_advice(f"If that means that nothing has changed, give `update` conflict = {matcher}.")
 
 
 def _report(broken: list[Rivals]) -> CheckResult:

@@ -166,6 +166,28 @@ def test_each_lost_update_is_counted(bug):
         assert [(row.f, row.type) for row in (read, first, second)] == [("read", "ok"), *[("update", "ok")] * 2]
 
 
+def test_the_step_without_a_fault_races_updates_through_different_nodes():
+    run = Run(Store(Random(1)))
+    races = 0
+    for group in run.workload.opening(4, run.random):
+        races += {each.node for each in group if each.f == "update"} == set(NODES)
+        run.send(*group)
+        run.finish(may_remain=0)
+    assert run.check(CHECK).counts["races"] >= races > 20
+
+
+def test_a_step_of_a_script_sends_the_version_of_an_earlier_read():
+    run = Run(Store(Random(1)))
+    sent = []
+    for step in [("create", 1), ("update", [1, 2]), ("read", 1), ("update", [1, 3]), ("update", [1, 4])]:
+        invocation = run.workload.scripted(*step)
+        if not run.workload.admit_scripted(invocation):
+            run.send(invocation)
+            run.finish(may_remain=0)
+            sent.append((invocation.value[1], run.rows[-1].type))
+    assert sent == [(1, "ok"), (None, "ok"), (3, "ok"), (4, "fail")]
+
+
 def test_updates_succeed_in_a_load_without_reads():
     run = Run(Store(Random(1)), reads=0).play()
     assert run.check(CHECK).result == "pass"
@@ -201,6 +223,14 @@ def test_only_a_race_with_one_winner_passes(run, expected):
 def test_an_update_whose_value_shows_later_has_taken_effect(outcome, rival, expected):
     run = two_updates(rival, outcome).then("read", value=[1, None], result=[1, 3], version=VersionedValue(3, 8))
     assert (run.check(CHECK).result, run.check("linearizable").result) == (expected, "pass")
+
+
+def test_the_advice_names_the_status_that_the_loser_of_a_race_got():
+    run = two_updates("ok", "info:crash", status=503)
+    run.then("update", "fail:txn-conflict", value=[1, 4], status=412, version=VersionedValue(1, 7))
+    result = run.check(CHECK)
+    assert result.result == "unknown"
+    assert "conflict = [412, 503]" in result.advice
 
 
 def test_a_lost_update_ends_a_plan():
