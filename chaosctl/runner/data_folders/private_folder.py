@@ -9,6 +9,8 @@ from pathlib import Path
 
 from chaosctl.support.errors import RunError
 
+NAME_PREFIX = "chaosctl-private-"
+
 
 @contextmanager
 def private_folder(run: Path) -> Iterator[Path]:
@@ -29,5 +31,10 @@ def remove_private_folder(run: Path) -> None:
         shutil.rmtree(folder, ignore_errors=True)
 
 
+def is_private(file: str) -> bool:
+    """Return whether a file is in the private folder of any run."""
+    return Path(file).parent.name.startswith(NAME_PREFIX)
+
+
 def _prefix_for(run: Path) -> str:
-    return f"chaosctl-private-{sha256(bytes(run.resolve())).hexdigest()[:16]}-"
+    return f"{NAME_PREFIX}{sha256(bytes(run.resolve())).hexdigest()[:16]}-"

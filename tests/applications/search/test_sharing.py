@@ -9,6 +9,7 @@ from contextlib import closing
 import pytest
 
 from chaosctl.applications.search.sharing import SharingWatcher
+from chaosctl.runner.data_folders.private_folder import private_folder
 from chaosctl.services.adapter.sqlite_files import written_since
 
 pytestmark = pytest.mark.processes
@@ -77,3 +78,17 @@ def test_a_use_before_the_first_scan_counts_too(use, tmp_path, monkeypatch):
         each(tmp_path / "data")
 
     assert bool(watcher.look(tmp_path / "run").why_not_twice) == is_state
+
+
+@pytest.mark.linux
+def test_the_file_that_the_adapters_of_an_instance_share_keeps_no_other_from_running(tmp_path, monkeypatch):
+    watcher = SharingWatcher([])
+    time.sleep(TICK_S)
+    with private_folder(tmp_path) as folder, (folder / "values").open("w") as file:
+        adapter = subprocess.Popen(["sleep", "60"], stdout=file)
+        file.close()
+        monkeypatch.setattr("chaosctl.applications.search.sharing.descendants", lambda _: [adapter.pid])
+        with adapter:
+            shares = watcher.look(tmp_path, must_scan=True)
+            adapter.kill()
+    assert shares is None
