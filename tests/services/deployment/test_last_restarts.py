@@ -97,3 +97,48 @@ def test_a_store_fails_only_for_what_its_promise_does_not_allow(tmp_path, promis
         assert run.verdict.checks[failed_check].result == "fail"
     if mode == "stale-lock":
         assert fatal_last_restart(run.recording).stop == "crash"
+
+
+BOARDS = """
+import http.server, pathlib, sys, uuid
+root = pathlib.Path(sys.argv[2])
+
+class Boards(http.server.BaseHTTPRequestHandler):
+    def do_GET(self):
+        board, key, value = [*self.path.split("/")[1:], "", ""][:3]
+        file, new = root / f"{board}-{key}", root / uuid.uuid4().hex
+        if value:
+            new.write_text(value)
+            new.rename(file)
+        self.send_response(200 if file.exists() or not key else 404)
+        self.end_headers()
+        self.wfile.write(file.read_bytes() if file.exists() else f'"{new.name}"'.encode())
+
+http.server.HTTPServer(("127.0.0.1", int(sys.argv[1])), Boards).serve_forever()
+"""
+
+TWO_REPLICAS = """
+duration = "4s"
+expect.promise = "no-durability"
+system.nodes = 2
+workload = { rate = 20, timeout = "3s" }
+faults = [{ kind = "crash", target = "n1", at = "500ms", duration = "300ms" }]
+[system.service]
+start = ["python3", "boards.py", "{port:80}", "SHARED"]
+ready = "http://{listen:80}/"
+setup = [{ get = "/boards", extract = "$", as = "board" }]
+operations.read = { get = "/{board}/{key}", missing = 404 }
+operations.write = { get = "/{board}/{key}/{value}" }
+"""
+
+
+@pytest.mark.conformance
+@pytest.mark.processes
+def test_the_values_of_the_setup_stay_while_another_replica_serves_with_them(tmp_path):
+    shared = tmp_path / "shared"
+    shared.mkdir()
+    (tmp_path / "boards.py").write_text(BOARDS)
+    (tmp_path / "boards.toml").write_text(TWO_REPLICAS.replace("SHARED", str(shared)))
+    run = run_one(load_plan(tmp_path / "boards.toml", seed=1, overrides=(), simulate=False), tmp_path, simulate=False)
+    assert ends_as(run.verdict, "pass"), run.verdict.why
+    assert len({file.name.partition("-")[0] for file in shared.glob("*-*")}) == 1
