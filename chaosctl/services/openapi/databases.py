@@ -16,6 +16,7 @@ from chaosctl.services.compose.servers import SERVER_IMAGES, access_to, stores_d
 from chaosctl.services.compose.services import name_services
 from chaosctl.services.containers.container import Login
 from chaosctl.services.openapi.schemas import Table
+from chaosctl.support.errors import MissingRequirement
 
 ACCOUNT = "app"
 """The user and the database of the SQL servers that chaosctl starts."""
@@ -38,6 +39,8 @@ class Databases:
     servers: dict[str, Table] = field(default_factory=dict)
     environment: dict[str, str] = field(default_factory=dict)
     guesses: list[str] = field(default_factory=list)
+    notice: str = ""
+    """Why the project could not be read."""
 
 
 @dataclass
@@ -66,8 +69,11 @@ class _Server:
 
 
 def read_databases(compose_file: Path) -> Databases:
-    """Raises BadInput, or MissingRequirement if Compose is not installed."""
-    project = read_project([compose_file], {})
+    """Return what the experiment takes from a project. Raises BadInput if Compose rejects the file."""
+    try:
+        project = read_project([compose_file], {})
+    except MissingRequirement as error:  # The experiment itself needs no Docker, so the rest of it is still useful.
+        return Databases(notice=f"No database was taken from {error}")
     derived = derive_services(name_services(project), project)
     programs = ranked_programs(derived)
     api = derived[programs[0]].compose if programs else None

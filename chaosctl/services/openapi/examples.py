@@ -72,7 +72,7 @@ def example_of(schema: Schema, name: str, unique: str) -> Example:
         plain = [value for value in (*given, *schema.choices) if is_plain(value) and value != ""]
         return Example(plain[0] if plain else gap(f"a value for `{name}`"), is_certain=len(schema.choices) == 1)
     if schema.type == "boolean":
-        return Example(schema.keywords.get("default") is True, is_certain=True)
+        return Example(schema.keywords.get("default") is True, is_certain="default" in schema.keywords)
     if schema.type in ("integer", "number"):
         return Example(_number(schema))
     return _text(schema, name, unique)

@@ -86,7 +86,8 @@ def _kind_of(scheme: Table) -> str:
 def _add_scheme(login: Login, scheme: Table, api: Api, parents: Parents) -> None:
     kind, name = _kind_of(scheme), as_text(scheme.get("name"))
     if kind == "other":
-        login.headers["Authorization"] = gap("your credentials, or put them where the service expects them")
+        place = f"the query parameter {name} of each path" if scheme.get("in") == "query" else "their own header"
+        login.headers["Authorization"] = gap(f"your credentials, or move them to {place}")
     elif kind == "basic":
         user, _, password = _add_account(login, api, parents)
         login.basic_auth = {"username": user, "password": password}

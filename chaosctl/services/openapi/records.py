@@ -5,7 +5,7 @@ from dataclasses import dataclass
 
 from chaosctl.services.experiment.marks import gap, gaps_in
 from chaosctl.services.openapi.api import Operation, shape
-from chaosctl.services.openapi.names import ID_WORDS, squeezed
+from chaosctl.services.openapi.names import squeezed
 from chaosctl.services.openapi.paging import draft_list
 from chaosctl.services.openapi.requests import Draft, Parents, RequestWriter, ResourceIndex
 from chaosctl.services.openapi.resources import Resource
@@ -54,7 +54,7 @@ def plan_for(resource: Resource, index: ResourceIndex) -> Plan:
     elif resource.updates:
         drafts["update"] = Draft(guesses=[f"No `update`, because {resource.updates[0]} lacks the test value's field."])
     if resource.delete:
-        drafts["delete"] = _delete(resource, resource.delete, parents)
+        drafts["delete"] = _delete(resource, resource.delete, parents, drafts["read"])
         operations.append(resource.delete)
     if resource.listing and field:
         drafts["list"] = draft_list(resource.listing, field.read_at or field.created_at, resource.name, parents)
@@ -165,8 +165,7 @@ def _repeated_fields(resource: Resource, update: Operation, create: Draft) -> di
     key_name = resource.key.sent_at[-1] if resource.key.sent_at else resource.key.extract.rpartition(".")[2]
     for path, schema in body.own_fields(resource.name).items():
         holder = body.fields.get(path[:-1], body)
-        is_key = path[-1] == key_name or (resource.is_created_at_its_path and path[-1] in ID_WORDS)
-        if is_key and not schema.is_read_only and (is_whole or path[-1] in holder.required):
+        if path[-1] == key_name and not schema.is_read_only and (is_whole or path[-1] in holder.required):
             fields[path] = "{key|text}" if schema.type == "string" else "{key}"
     return fields
 
@@ -215,15 +214,16 @@ def _revision_field(resource: Resource, update: Operation) -> FieldPath:
     return ()
 
 
-def _delete(resource: Resource, delete: Operation, parents: Parents) -> Draft:
+def _delete(resource: Resource, delete: Operation, parents: Parents, read: Draft) -> Draft:
     required = [parameter.name for parameter in delete.parameters("header") if parameter.is_required]
     parameters = {name: value for name, value in _idempotency_headers(delete).items() if name in required}
-    if _if_match(delete) in required:
-        parameters[_if_match(delete)] = "*"
+    needs_version = _if_match(delete) in required
+    if needs_version:
+        parameters[_if_match(delete)] = "{version}" if "version" in read.table else "*"
     fields: dict[FieldPath, object] | None = {} if delete.body.required else None
     draft = RequestWriter(delete, parents).draft(key="{key}", fields=fields, parameters=parameters)
     _add_missing(draft, delete)
-    if _if_match(delete) in required:
+    if needs_version and "version" not in read.table:
         draft.guesses.append(f"{delete} requires If-Match, and must accept * for any version.")
     if "202" in delete.statuses:
         draft.guesses.append(f"{delete} may only queue the delete. chaosctl expects that the record is gone at once.")

@@ -82,7 +82,9 @@ class Parents:
     def _create(self, resource: Resource) -> str:
         key = resource.key
         chosen_id = PARENT_KEY if key.is_text else "1"
-        fields = {key.sent_at: PARENT_KEY if key.is_text else 1} if key.sent_at else {}
+        fields: dict[FieldPath, object] = {}
+        if key.sent_at and not (key.extract and key.sent_at[0] in resource.create.body.required):
+            fields[key.sent_at] = PARENT_KEY if key.is_text else 1
         writer = RequestWriter(resource.create, self, unique="1")
         draft = writer.draft(key=chosen_id if resource.is_created_at_its_path else "", fields=fields, is_new=True)
         draft.guesses += resource.guesses_about_create()
@@ -211,7 +213,7 @@ class RequestWriter:
 
     def _object(self, schema: Schema, path: FieldPath, fields: Fields) -> Table:
         chosen = [each[len(path)] for each in fields if len(each) > len(path) and each[: len(path)] == path]
-        names = list(dict.fromkeys([*schema.required[:MAX_BODY_VALUES], *chosen]))
+        names = list(dict.fromkeys([*schema.required, *chosen]))
         if schema.limit("alternatives", 1) > 1:
             self._guesses.append(f"{self._operation} takes several kinds of objects, and this is the first.")
         if path and not names:
@@ -233,13 +235,16 @@ class RequestWriter:
     def _new_value(self, schema: Schema, path: FieldPath) -> object:
         name = path[-1]
         if schema.type == "array":
-            count = int(min(max(1, schema.limit("minItems", 1)), MAX_BODY_VALUES))
-            return [self._value(schema.items, (*path[:-1], singular(name)), {})] * count
+            count = int(max(1, schema.limit("minItems", 1)))
+            if count > MAX_BODY_VALUES - self._value_count:
+                return gap(f"a list for `{name}`")
+            return [self._value(schema.items, path, {}) for _ in range(count)]
         if parent := self._parent_for(name, schema):
             self._guesses.append(f"`{name}` is taken as an ID from {parent.create}.")
             return self._reference(parent, name, schema)
         if schema.type == "object":
-            return self._object(schema, path, {})
+            is_too_large = len(schema.required) > MAX_BODY_VALUES - self._value_count
+            return gap(f"an object for `{name}`") if is_too_large else self._object(schema, path, {})
         example = example_of(schema, name, self._unique)
         if _names_other_record(name) and not schema.choices:
             self._guesses.append(f"`{name}` is made up. If it is the ID of another record, that one must exist.")
@@ -270,7 +275,7 @@ class RequestWriter:
 
 
 def _names_other_record(name: str) -> bool:
-    return last_word(name) in ID_WORDS and "_" in snake_case(name)
+    return last_word(name).removesuffix("s") in ID_WORDS and "_" in snake_case(name)
 
 
 def _path_text(text: str) -> str:

@@ -12,6 +12,7 @@ from chaosctl.services.openapi.schemas import FieldPath, Schema, extract_path
 
 _ITEM = re.compile(r"(?P<collection>.*/(?P<noun>[^/{}]+))/\{\}(?P<suffix>\.json)?")
 _SAYS_CREATE = re.compile(r"(^|_)(create|add|new|insert|register)s?(_|$)")
+_SAYS_OTHER = re.compile(r"^(search|query|list|get|retrieve|find|filter|delete)s?(_|$)")
 _TASK_RECEIPT = re.compile(r"(task|job|operation)u?id|enqueuedat")
 
 
@@ -45,26 +46,30 @@ class Resource:
 
     @cached_property
     def key(self) -> Key:
-        if self.is_created_at_its_path:
-            return Key(is_text=True)
         wanted = PATH_PARAMETER.findall(self.read.path)[-1]
         names = [squeezed(wanted), squeezed(wanted).removeprefix(squeezed(self.name)), squeezed(self.name + wanted)]
-        if last_word(wanted) in ID_WORDS:
+        if last_word(wanted) in ("id", "pk"):
             names += ["id", "pk"]
+        if self.is_created_at_its_path:
+            sent = self._sent_field_named(names)
+            is_text = not sent or self.create.body.fields[sent].type != "integer"
+            return Key("", sent, is_text, f"Clients choose the `{wanted}`, so the service must accept any digits.")
         if path := self._field_named(names, self.create.result):
-            is_id = last_word(path[-1]) in ID_WORDS and not self._has_slash(path)
-            doubt = f"`{path[-1]}` is taken as the ID in {self.read}. It must be one segment of that path."
+            is_id = last_word(path[-1]) in ID_WORDS and self._fits_path(path, wanted)
+            doubt = f"`{path[-1]}` is taken as the ID in {self.read}. It must be one path segment, and never change."
             return self._key_at(path, "" if is_id else doubt)
         if self.create.returns_header("Location"):
             return Key("header:Location", is_text=True)
+        return self._guessed_key(wanted, names)
 
+    def _guessed_key(self, wanted: str, names: list[str]) -> Key:
         likely = [*snake_case(wanted).split("_or_"), last_word(wanted), *ID_WORDS, "slug", "key", "number", "name"]
         if path := self._field_named(["number"] if wanted == "index" else likely, self.create.result):
             return self._key_at(path, f"The response of {self.create} has no `{wanted}`. Is `{path[-1]}` that ID?")
         sent = self._sent_field_named(names)
         if sent and (last_word(sent[-1]) not in ID_WORDS or sent[0] in self.create.body.required):
             is_text = self.create.body.fields[sent].type != "integer"
-            return Key("", sent, is_text, f"Clients choose the ID, if `{sent[-1]}` is the `{wanted}` of {self.read}.")
+            return Key("", sent, is_text, f"`{sent[-1]}` is taken as the ID in {self.read}, and as any digits.")
         path = self._field_named([*names, *ID_WORDS], self.read.result) or ("id",)
         guess = f'The document does not say where {self.create} returns the ID. It may also be "header:Location".'
         return Key(extract_path(path), guess=guess)
@@ -88,9 +93,13 @@ class Resource:
         is_text = self.create.result.fields[path].type == "string"
         return Key(extract_path(path), sent if is_chosen else (), is_text, guess)
 
-    def _has_slash(self, path: FieldPath) -> bool:
+    def _fits_path(self, path: FieldPath, wanted: str) -> bool:
+        """Return whether nothing speaks against this field of the response as the parameter `wanted` of a read."""
         field = self.create.result.fields[path]
-        return field.text("format").startswith(("uri", "iri")) or any("/" in str(each) for each in field.examples)
+        if field.text("format").startswith(("uri", "iri")) or any("/" in str(each) for each in field.examples):
+            return False
+        formats = [each.schema.text("format") for each in self.read.parameters("path") if each.name == wanted]
+        return not (field.type == "integer" and "uuid" in formats)
 
     def _sent_field_named(self, names: Sequence[str]) -> FieldPath:
         path = self._field_named(names, self.create.body)
@@ -145,6 +154,8 @@ def _create_of(api: Api, collection: str, item: str) -> Operation | None:
     places += [("post", f"{collection}/{verb}") for verb in ("create", "new", "add")]
     candidates = [api.operations[place] for place in places if place in api.operations]
     post = api.operations.get(("post", collection))
+    if post and _SAYS_OTHER.search(snake_case(post.title)) and not _SAYS_CREATE.search(snake_case(post.title)):
+        post = None
     if post and post.body.properties:
         return post
     for operation in candidates:

@@ -7,6 +7,7 @@ is read through `as_table`, `as_list` or `as_text`, which treat a value of the w
 import re
 from collections import deque
 from functools import cached_property
+from itertools import islice
 from typing import Any
 from urllib.parse import unquote
 
@@ -14,6 +15,13 @@ from chaosctl.services.openapi.names import squeezed
 
 MAX_REFERENCES = 32
 """How many `$ref` or `allOf` in a row are followed, which ends a cycle."""
+
+KEYWORDS = (
+    *("type", "format", "pattern", "enum", "const", "default", "example", "examples", "readOnly", "writeOnly"),
+    *("minLength", "maxLength", "minimum", "maximum", "exclusiveMinimum", "exclusiveMaximum", "multipleOf"),
+    *("items", "minItems", "required", "alternatives"),
+)
+"""What we keep of a schema besides its properties. `alternatives` is our own count of its `oneOf` and `anyOf`."""
 
 MAX_FIELD_DEPTH = 3
 MAX_FIELDS = 500
@@ -181,21 +189,22 @@ class References:
         properties: Table = {}
         required: list[str] = []
         for part in (*parts, table):
-            merged |= part
-            properties |= as_table(part.get("properties"))
-            required += filter(as_text, as_list(part.get("required")))
-        merged["properties"] = properties
+            merged |= {keyword: part[keyword] for keyword in KEYWORDS if keyword in part}
+            properties.update(islice(as_table(part.get("properties")).items(), MAX_FIELDS))
+            required += filter(as_text, as_list(part.get("required"))[:MAX_FIELDS])
+        merged["properties"] = dict(islice(properties.items(), MAX_FIELDS))
         if required:
-            merged["required"] = list(dict.fromkeys(required))
+            merged["required"] = list(dict.fromkeys(required))[:MAX_FIELDS]
         return merged
 
     def _target_of(self, reference: str) -> Table:
         """Return what a JSON Pointer (RFC 6901) into this document selects, or an empty table."""
         node: object = self._document if reference.startswith("#/") else None
         for step in unquote(reference).split("/")[1:]:
-            if isinstance(node, list):
-                node = {str(index): item for index, item in enumerate(node)}
-            node = as_table(node).get(step.replace("~1", "/").replace("~0", "~"))
+            if isinstance(node, list) and re.fullmatch(r"[0-9]{1,9}", step):
+                node = node[int(step)] if int(step) < len(node) else None
+            else:
+                node = as_table(node).get(step.replace("~1", "/").replace("~0", "~"))
         if node is None:
             self.unresolved.add(reference)
         return as_table(node)

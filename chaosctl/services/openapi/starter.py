@@ -32,8 +32,8 @@ _HAS_SIDE_EFFECTS = re.compile(r"hook|endpoint|user|account|role|notif|oauth|tok
 _HEALTH_PATH = re.compile(r"[^{]*/_*(health[zy]?|health[-_]?check|ready|readyz|readiness|ping|heartbeat)_*")
 
 _INTRODUCTION = f"""\
-# Written from an OpenAPI document. Replace each {GAP} with a value. Each {GUESS} is a guess,
-# which `chaosctl preflight` can test: correct the line below it if you must, and delete the comment."""
+# Written from an OpenAPI document. Replace each {GAP} with a value. Each {GUESS} marks a guess,
+# and the file runs with it. `chaosctl preflight` finds most wrong ones. Delete the comment once you have checked it."""
 
 _NO_DATABASE = """\
 # If your service has a database, uncomment these lines, and `replicas` below. Otherwise it keeps its files in {data}.
@@ -127,7 +127,7 @@ def _heading(api: Api, plan: Plan, others: list[str]) -> Iterator[str]:
 
 def _databases(databases: Databases) -> Iterator[str]:
     if not databases.servers:
-        yield from _guesses(databases.guesses)
+        yield from _guesses(filter(None, [databases.notice, *databases.guesses]))
         yield _NO_DATABASE
         return
     yield "[system.environment]"
@@ -206,6 +206,8 @@ def _advice(plan: Plan, others: list[str], text: str, databases: Databases) -> s
     gap_count, guess_count = len(list(gaps_in(text))), len(list(guesses_in(text)))
     summary = f"It tests {plan.resource.collection} with {', '.join(plan.sent)}"
     lines = [f"{summary}, on {' and '.join(databases.servers)}." if databases.servers else f"{summary}."]
+    if databases.notice:
+        lines.append(databases.notice)
     if others:
         lines.append(f"Other resources, for --resource: {_listed(others)}")
     lines += [

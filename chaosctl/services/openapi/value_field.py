@@ -67,7 +67,7 @@ def _candidates(resource: Resource, index: ResourceIndex) -> Iterator[ValueField
             read_at = path
         else:
             continue
-        if result.fields and not read_at:
+        if result.fields and not (read_at and _returns_as_sent(result.fields[read_at])):
             continue
         update, updated_at = _update_of(path, resource)
         yield ValueField(path, read_at, update, updated_at, schema)
@@ -76,11 +76,15 @@ def _candidates(resource: Resource, index: ResourceIndex) -> Iterator[ValueField
 def _update_of(path: FieldPath, resource: Resource) -> tuple[Operation | None, FieldPath]:
     for update in resource.updates:
         updated_at = same_field(path, update.body, resource.name)
-        if updated_at and not update.body.fields[updated_at].is_read_only:
+        if updated_at and _holds_any_value(updated_at[-1], update.body.fields[updated_at]):
             return update, updated_at
     # NestJS, for one, describes the body of a PATCH as an empty object.
     undescribed = [each for each in resource.updates if not each.body.fields and each.body.type != "array"]
     return next(((update, path) for update in undescribed if update.method != "post"), (None, ()))
+
+
+def _returns_as_sent(schema: Schema) -> bool:
+    return schema.is_scalar and not schema.keywords.get("writeOnly")
 
 
 def _holds_any_value(name: str, schema: Schema) -> bool:

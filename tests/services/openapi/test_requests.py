@@ -1,0 +1,164 @@
+"""The requests that follow from a document are right, or have a mark."""
+
+import json
+import re
+from random import Random
+
+import pytest
+
+from chaosctl.experiment.load import load
+from chaosctl.experiment.placeholders import placeholders
+from chaosctl.runner.catalogue import catalogue
+from chaosctl.support.errors import BadInput
+from tests.services.openapi.documents import INTEGER, TEXT, draw_api, notes, operation, record, write_for
+
+NOTE = record(id=INTEGER, text=TEXT)
+BEARER = {"security": [{"jwt": []}], "components": {"securitySchemes": {"jwt": {"type": "http", "scheme": "bearer"}}}}
+
+
+def load_filled(written):
+    return load(re.sub(r"<chaosctl-todo: [^>]*>", "true", written.text), catalogue())
+
+
+@pytest.mark.parametrize("seed", range(30))
+def test_a_drawn_api_gives_its_own_requests_in_any_style_of_document(seed):
+    document, resource, setup, operations = draw_api(Random(seed))
+    written = write_for(document, resource, as_yaml=seed % 5 == 0)
+    assert written.operations == operations
+    assert written.service.get("setup", []) == setup
+    assert load_filled(written).workload.kind == "records"
+
+
+def test_a_document_that_says_everything_needs_no_guess():
+    assert write_for(notes()).guesses == ""
+
+
+def test_the_default_is_the_resource_that_tests_most_and_the_file_lists_the_others():
+    document, resource, _, operations = draw_api(Random(1))
+    written = write_for(document)
+    assert written.operations == operations
+    assert "for --resource: /shops\n" in written.text
+    with pytest.raises(BadInput, match=re.escape(f"Did you mean {resource}")):
+        write_for(document, resource + "x")
+
+
+def with_create(method, node):
+    document = notes()
+    document["paths"]["/notes"] = {method: node}
+    return document
+
+
+@pytest.mark.parametrize(
+    ("document", "named"),
+    [
+        (with_create("post", operation(NOTE, NOTE)), "creates a record"),
+        (with_create("put", operation(NOTE, NOTE, summary="Create a note")), "requires no field"),
+        (with_create("post", operation(NOTE, NOTE, "202")), "queue"),
+        (with_create("post", operation(NOTE, None, "201")), "returns the ID"),
+        (notes(result=record(id=TEXT | {"example": "notes/7"}, text=TEXT)), "path segment"),
+        (notes(result=record(slug=TEXT, text=TEXT)), "`slug`"),
+        (notes(record(["x"], x=INTEGER), record(id=INTEGER, x=INTEGER)), "`x` carries"),
+        (notes(record(["text", "owner_id"], text=TEXT, owner_id=INTEGER)), "`owner_id`"),
+        (notes(record(["text", "isbn"], text=TEXT, isbn=TEXT | {"example": "978"})), "`isbn`"),
+        (notes({"oneOf": [NOTE, record(other=TEXT)]}), "several kinds"),
+        (notes({"allOf": [NOTE, {"$ref": "other.yaml#/Note"}]}), "other.yaml"),
+        (notes(servers=[{"url": "https://api.invalid/v2/"}]), "/v2"),
+        (notes(security=[{"key": []}, {}]), "login"),
+        (notes(**BEARER), "API_TOKEN"),
+    ],
+)
+def test_what_the_document_does_not_state_is_marked_as_a_guess(document, named):
+    written = write_for(document)
+    assert named in written.guesses
+    assert "api.invalid" not in written.text
+
+
+@pytest.mark.parametrize(
+    "document",
+    [
+        notes({"type": "array", "items": NOTE}),
+        notes(result=record(id=INTEGER, text=record(rendered=TEXT))),
+        notes(record(["text", "code"], text=TEXT, code=TEXT | {"pattern": "^(a+)+b$"})),
+        notes(record(["text", "scan"], text=TEXT, scan=TEXT | {"format": "binary"})),
+    ],
+)
+def test_a_request_that_cannot_be_derived_has_a_gap(document):
+    assert "<chaosctl-todo: " in json.dumps(write_for(document).operations["create"])
+
+
+def test_a_post_that_only_searches_is_no_create():
+    with pytest.raises(BadInput, match="no resource"):
+        write_for(with_create("post", operation(NOTE, NOTE, summary="Search notes")))
+
+
+def test_the_field_that_repeats_the_id_of_the_path_does_not_carry_the_value():
+    body = record(["name"], name=TEXT, size=INTEGER)
+    item = {"put": operation(body, body, "201"), "get": operation(result=body)}
+    operations = write_for(notes(paths={"/pools/{name}": item})).operations
+    expected = {"put": "/pools/{key}", "body": {"name": "{key|text}", "size": "{value}"}}
+    assert operations["create"] == operations["update"] == expected
+
+
+def test_examples_stand_in_for_schemas_and_express_may_spell_the_paths():
+    content = {"content": {"application/json": {"example": {"_id": "a1", "text": "hello"}}}}
+    create = {"requestBody": {"content": {"application/json": {"example": {"text": "hello"}}}}}
+    paths = {
+        "/notes": {"post": create | {"responses": {201: content}}},
+        "/notes/:id": {"get": {"responses": {200: content}}},
+    }
+    operations = write_for(notes(paths=paths), as_yaml=True).operations
+    assert operations["create"] == {"post": "/notes", "body": {"text": "{value|text}"}, "extract": "_id"}
+    assert operations["read"] == {"get": "/notes/{key}", "extract": "text", "missing": 404}
+
+
+@pytest.mark.parametrize(("required", "version"), [(["revision"], "revision"), ([], None)])
+def test_a_revision_is_sent_only_if_the_document_shows_that_the_service_compares_it(required, version):
+    document = notes(result=record(id=INTEGER, text=TEXT, revision=INTEGER))
+    document["paths"]["/notes/{id}"]["patch"] = operation(record(required, text=TEXT, revision=INTEGER))
+    written = write_for(document)
+    assert written.operations["read"].get("version") == version
+    assert ("revision" in written.operations["update"]["body"]) == bool(version)
+    assert "`revision`" in written.guesses
+
+
+def test_setup_registers_the_user_who_logs_in():
+    document = notes(**BEARER)
+    account = record(["email", "password"], email=TEXT, password=TEXT)
+    document["paths"]["/auth/register"] = {"post": operation(account, security=[])}
+    document["paths"]["/auth/login"] = {"post": operation(account, record(accessToken=TEXT), security=[])}
+    service = write_for(document).service
+    assert service["headers"] == {"Authorization": "Bearer {token}"}
+    assert service["login"] == {"post": "/auth/login", "body": service["setup"][0]["body"], "extract": "accessToken"}
+
+
+@pytest.mark.parametrize(
+    ("scheme", "key", "value"),
+    [
+        ({"type": "http", "scheme": "Basic"}, "basic_auth", {"username": "${API_USER}", "password": "${API_PASSWORD}"}),
+        ({"type": "apiKey", "in": "header", "name": "X-Api-Key"}, "headers", {"X-Api-Key": "${API_KEY}"}),
+        ({"type": "apiKey", "in": "cookie", "name": "sid"}, "headers", {"Cookie": "sid=${API_SESSION}"}),
+        (
+            {"type": "apiKey", "in": "header", "name": "Authorization", "description": 'With the prefix "Token"'},
+            "headers",
+            {"Authorization": "Token ${API_TOKEN}"},
+        ),
+    ],
+)
+def test_credentials_come_from_the_environment(scheme, key, value):
+    document = notes(security=[{"it": []}], components={"securitySchemes": {"it": scheme}})
+    assert write_for(document).service[key] == value
+
+
+@pytest.mark.parametrize("text", ['"\n[release]\nstart = ["x"]', "${HOME}", "{data}", "\x1b[2J\x7f\ud800"])
+def test_text_of_the_document_stays_text(text):
+    fields = {"text": TEXT, text: TEXT | {"example": text}, "kind": TEXT | {"enum": [text]}}
+    document = notes(record(fields, **fields), servers=[{"url": f"/{text}"}])
+    document["paths"]["/notes"]["post"]["parameters"] = [
+        {"name": text, "in": place, "required": True, "example": text} for place in ("query", "header", "cookie")
+    ]
+    document["paths"] |= {f"/a{text}": document["paths"]["/notes"], f"/a{text}/{{id}}": {"get": operation()}}
+    written = write_for(document, "/notes")
+    assert load_filled(written).release is None
+    assert written.text.replace("\n", "").isprintable()
+    assert {match["name"] for match in placeholders(written.operations)} == {"key", "value"}
+    assert "${" not in json.dumps(list(written.operations["create"]["body"].values()))
