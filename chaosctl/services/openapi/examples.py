@@ -121,24 +121,32 @@ def _text(schema: Schema, name: str, unique: str) -> Example:
     if kind.startswith("uuid"):
         return Example("{id}" if "{" in unique else "00000000-0000-4000-8000-000000000001")
 
-    given = [value for value in schema.examples if isinstance(value, str) and is_plain(value)]
-    given = [text for text in given if "://" not in text and "@" not in text]
-    made_up = [f"chaos-{unique}", f"chaos{unique}", f"CHAOS-{unique}", f"CHAOS{unique}"]
-    if kind == "email":
-        candidates = [f"chaos-{unique}@example.com"]
-    elif kind in FORMATS:
-        candidates = [*given, FORMATS[kind]]
-    elif _MAY_BE_UNIQUE.search(squeezed(name)):
-        candidates = [*made_up, *given]
-    else:
-        candidates = [*given, *made_up]
+    given = [value for value in schema.examples if _is_harmless_text(value)]
+    preferred = _preferred_texts(name, kind, given, unique)
     length = int(min(schema.limit("minLength", 1), MAX_TEXT_CHARS))
-    candidates += [f"{'x' * length}{unique}", "chaos", "x" * length, "X" * length, "1" * length]
-
-    for text in candidates:
+    for text in (*preferred, "x" * length + unique, "chaos", "x" * length, "X" * length, "1" * length):
         if all(accepts(schema, text.replace("{value}", value)) for value in TEST_VALUES):
-            is_free = schema.type == "string" and (last_word(name) in PROSE or kind == "email")
-            return Example(text, is_certain=is_free and unique in text and not schema.text("pattern"))
-    if given or kind in FORMATS:
+            return Example(text, is_certain=unique in text and _is_free_text(schema, name, kind))
+    if given or kind in FORMATS:  # We may have failed to read the pattern.
         return Example(given[0] if given else FORMATS[kind])
     return Example(gap(f"a value for `{name}` that fits its pattern and its length"))
+
+
+def _preferred_texts(name: str, kind: str, given: list[str], unique: str) -> list[str]:
+    if kind == "email":
+        return [f"chaos-{unique}@example.com"]
+    if kind in FORMATS:
+        return [*given, FORMATS[kind]]
+    made_up = [f"chaos-{unique}", f"chaos{unique}", f"CHAOS-{unique}", f"CHAOS{unique}"]
+    if _MAY_BE_UNIQUE.search(squeezed(name)):
+        return [*made_up, *given]
+    return [*given, *made_up]
+
+
+def _is_harmless_text(value: object) -> bool:
+    """Return whether an example is a text that names no host and no mailbox."""
+    return isinstance(value, str) and is_plain(value) and "://" not in value and "@" not in value
+
+
+def _is_free_text(schema: Schema, name: str, kind: str) -> bool:
+    return schema.type == "string" and not schema.text("pattern") and (last_word(name) in PROSE or kind == "email")

@@ -120,7 +120,8 @@ def _add_missing(draft: Draft, operation: Operation) -> None:
 def _update(
     resource: Resource, field: ValueField, update: Operation, parents: Parents, drafts: dict[str, Draft]
 ) -> Draft:
-    fields = _repeated_fields(resource, update, drafts["create"]) | {field.updated_at: field.placeholder}
+    fields = _repeated_fields(update, drafts["create"]) | _key_fields(resource, update)
+    fields[field.updated_at] = field.placeholder
     parameters = _idempotency_headers(update)
     guesses = []
     if version := _version_of(resource, update):
@@ -150,7 +151,7 @@ def _update(
     return draft
 
 
-def _repeated_fields(resource: Resource, update: Operation, create: Draft) -> dict[FieldPath, object]:
+def _repeated_fields(update: Operation, create: Draft) -> dict[FieldPath, object]:
     """Return what an update sends again. A PUT replaces the record, so it repeats all that the create has sent."""
     body, sent = update.body, create.table["body"]
     is_whole = update.method == "put"
@@ -161,7 +162,13 @@ def _repeated_fields(resource: Resource, update: Operation, create: Draft) -> di
         is_envelope = isinstance(value, dict) and "{value" in str(value)
         if is_needed and not is_envelope:
             fields[name,] = value
+    return fields
 
+
+def _key_fields(resource: Resource, update: Operation) -> dict[FieldPath, object]:
+    """Return the fields in which the body of an update repeats the ID."""
+    body, is_whole = update.body, update.method == "put"
+    fields: dict[FieldPath, object] = {}
     key_name = resource.key.sent_at[-1] if resource.key.sent_at else resource.key.extract.rpartition(".")[2]
     for path, schema in body.own_fields(resource.name).items():
         holder = body.fields.get(path[:-1], body)

@@ -63,16 +63,25 @@ class Resource:
         return self._guessed_key(wanted, names)
 
     def _guessed_key(self, wanted: str, names: list[str]) -> Key:
-        likely = [*snake_case(wanted).split("_or_"), last_word(wanted), *ID_WORDS, "slug", "key", "number", "name"]
-        if path := self._field_named(["number"] if wanted == "index" else likely, self.create.result):
-            return self._key_at(path, f"The response of {self.create} has no `{wanted}`. Is `{path[-1]}` that ID?")
         sent = self._sent_field_named(names)
         if sent and (last_word(sent[-1]) not in ID_WORDS or sent[0] in self.create.body.required):
             is_text = self.create.body.fields[sent].type != "integer"
             return Key("", sent, is_text, f"`{sent[-1]}` is taken as the ID in {self.read}, and as any digits.")
+        if path := self._field_named(self._likely_names(wanted), self.create.result):
+            return self._key_at(path, f"The response of {self.create} has no `{wanted}`. Is `{path[-1]}` that ID?")
         path = self._field_named([*names, *ID_WORDS], self.read.result) or ("id",)
         guess = f'The document does not say where {self.create} returns the ID. It may also be "header:Location".'
         return Key(extract_path(path), guess=guess)
+
+    def _likely_names(self, wanted: str) -> list[str]:
+        """Return the fields that may be the parameter `wanted`, the likeliest first."""
+        own = [*snake_case(wanted).split("_or_"), last_word(wanted)]
+        if last_word(wanted) in ID_WORDS:
+            return [*own, *ID_WORDS, "key", "number", "slug", "name"]
+        types = [each.schema.type for each in self.read.parameters("path") if each.name == wanted]
+        if "integer" in types:
+            return [*own, "number", *ID_WORDS]
+        return [*own, "slug", "key", "name", "username", *ID_WORDS]
 
     def guesses_about_create(self) -> Iterator[str]:
         create = self.create
@@ -128,24 +137,33 @@ def find_resources(api: Api) -> list[Resource]:
         if method != "get" or not item:
             continue
         name = singular(snake_case(item["noun"]))
-        collection = item["collection"] + (item["suffix"] or "")
+        suffix = item["suffix"] or ""
+        collection = item["collection"] + suffix
         if create := _create_of(api, collection, path) or posts_by_noun.get(name):
-            writes = [operations.get((method, path)) for method in ("patch", "put")]
-            put_to_collection = operations.get(("put", collection))  # It has the ID in its body.
-            if put_to_collection and put_to_collection is not create and "id" in put_to_collection.body.properties:
-                writes.append(put_to_collection)
-            writes.append(operations.get(("post", path)))
             resource = Resource(
                 name=name or "record",
-                collection=read.path.rpartition("/{")[0] + (item["suffix"] or ""),
+                collection=read.path.rpartition("/{")[0] + suffix,
                 create=create,
                 read=read,
-                updates=[write for write in writes if write and not (write is create and write.method == "post")],
+                updates=list(_updates_of(api, collection, path, create)),
                 delete=operations.get(("delete", path)),
                 listing=operations.get(("get", collection)),
             )
             resources.append(resource)
     return resources
+
+
+def _updates_of(api: Api, collection: str, item: str, create: Operation) -> Iterator[Operation]:
+    """Yield the requests that may change a record, the likeliest first."""
+    for method in ("patch", "put"):
+        if update := api.operations.get((method, item)):
+            yield update
+    put = api.operations.get(("put", collection))
+    if put and put is not create and "id" in put.body.properties:
+        yield put
+    post = api.operations.get(("post", item))
+    if post and post is not create:
+        yield post
 
 
 def _create_of(api: Api, collection: str, item: str) -> Operation | None:
