@@ -8,7 +8,7 @@ from chaosctl.experiment.load import load
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.planning import load_plan
-from chaosctl.services.experiment.connections import ports_of
+from chaosctl.services.experiment.connections import has_peers, ports_of
 from chaosctl.services.experiment.release_plan import planned_stages
 from chaosctl.services.servers.system import load_system
 from chaosctl.support.errors import BadInput
@@ -110,3 +110,12 @@ def test_a_missing_folder_or_command_is_an_error_at_its_line(keys):
     text = release_file(keys)
     with pytest.raises(BadInput, match=rf"^kvd.toml:{len(text.splitlines())}: release\."):
         plan(text)
+
+
+@pytest.mark.parametrize(
+    ("nodes", "peers", "is_cluster"), [(3, ', "{peers:8080}"', True), (3, "", False), (1, ', "{peers:8080}"', False)]
+)
+def test_a_single_service_with_peers_is_released_as_a_cluster(nodes, peers, is_cluster):
+    """A cluster may respond with errors while it elects a leader, so a stage must wait for it."""
+    experiment = load(release_file(nodes=nodes, start=f'"./kvd", "{{listen:8080}}"{peers}'), catalogue())
+    assert has_peers(experiment.system, experiment.release.service_in(experiment.system)) is is_cluster
