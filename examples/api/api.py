@@ -23,10 +23,11 @@ import psycopg
 from psycopg.rows import dict_row
 
 COLUMNS = "id, customer_id, item, quantity"
-ORDER_STATEMENTS = {
-    "GET": f"SELECT {COLUMNS} FROM orders WHERE id = %(id)s",
-    "PATCH": f"UPDATE orders SET item = %(item)s WHERE id = %(id)s RETURNING {COLUMNS}",
-    "DELETE": f"DELETE FROM orders WHERE id = %(id)s RETURNING {COLUMNS}",
+STATEMENTS_BY_ID = {
+    "GET /customers": "SELECT id, name FROM customers WHERE id = %(id)s",
+    "GET /orders": f"SELECT {COLUMNS} FROM orders WHERE id = %(id)s",
+    "PATCH /orders": f"UPDATE orders SET item = %(item)s WHERE id = %(id)s RETURNING {COLUMNS}",
+    "DELETE /orders": f"DELETE FROM orders WHERE id = %(id)s RETURNING {COLUMNS}",
 }
 NOT_FOUND = 404, {"error": "not found"}
 MAX_IDLE_CONNECTIONS = 5
@@ -82,11 +83,11 @@ def route(method, url, headers, body):
         page = {"offset": 0, "limit": 50, **dict(parse_qsl(url.query))}
         rows = query(f"SELECT {COLUMNS} FROM orders ORDER BY id OFFSET %(offset)s LIMIT %(limit)s", page)
         return 200, {"orders": rows}
-    statement = ORDER_STATEMENTS.get(method) if url.path.startswith("/orders/") else None
-    if statement is None:
+    collection, _, record_id = request.rpartition("/")
+    if collection not in STATEMENTS_BY_ID:
         return NOT_FOUND
     item = body["item"] if method == "PATCH" else None
-    rows = query(statement, {"id": url.path.removeprefix("/orders/"), "item": item})
+    rows = query(STATEMENTS_BY_ID[collection], {"id": record_id, "item": item})
     return (200, rows[0]) if rows else NOT_FOUND
 
 
