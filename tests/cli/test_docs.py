@@ -270,6 +270,8 @@ def test_commands_exit_as_documented(page, size, checkout):
     skipped = {*NOT_RUN, *(table.command for table in TABLES + REVIEWS)}
     if page.name == "your-service.md":
         skipped.add("chaosctl run kvd.toml")  # The README has it too.
+        # These need PostgreSQL, and test_api_example.py runs them.
+        skipped |= {"chaosctl run api.toml", "chaosctl run keys-in-database.toml", "chaosctl preflight chaos.toml"}
     if page.name == "your-application.md":  # The examples have tests of their own.
         skipped |= {command for _, command, _ in CLASSIC_MISTAKE.findall(page.read_text("utf-8"))}
     if page in GUIDE:  # No later command needs these runs, and another test compares their outputs.
