@@ -69,6 +69,7 @@ class DocCommand:
 
 
 FIRST_EXAMPLES = (
+    DocCommand("chaosctl new api"),
     DocCommand("chaosctl new service"),
     DocCommand("chaosctl run kvd.toml", exit_code=1),
     DocCommand("chaosctl new application"),

@@ -293,7 +293,8 @@ def test_commands_exit_as_documented(page, size, checkout):
             continue
         arguments = nightly_version(words) if size == "long" else fast_version(words)
         result = CliRunner().invoke(app, arguments)
-        only_validates = arguments[0] == "validate" or "--print" in arguments
+        is_replaced_by_validate = arguments[0] == "validate" and words[0] != "validate"
+        only_validates = is_replaced_by_validate or "--print" in arguments
         expected = 0 if only_validates else command.exit_code
         if result.exit_code != expected and not is_undecided(command.text, result.exit_code, result.output):
             failures.append(f"{command.text}: {result.exit_code}, not {command.exit_code}\n{result.output}")
