@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 from chaosctl.services.openapi.api import Operation, Parameter
 from chaosctl.services.openapi.examples import is_plain
-from chaosctl.services.openapi.names import squeezed
+from chaosctl.services.openapi.names import ID_WORDS, last_word, squeezed
 from chaosctl.services.openapi.requests import Draft, Parents, RequestWriter
 from chaosctl.services.openapi.schemas import FieldPath, Schema, Table, extract_path
 from chaosctl.services.openapi.value_field import same_field
@@ -45,10 +45,20 @@ def draft_list(listing: Operation, value_at: FieldPath, noun: str, parents: Pare
         guesses.append(f"The document does not describe the records of {listing}, so `extract` is a guess.")
 
     paging = next(_pagings_of(listing))
-    draft = RequestWriter(listing, parents).draft(parameters=paging.query)
+    # NestJS, for one, calls every parameter required. A made-up search term would hide all records.
+    filters = [parameter.name for parameter in listing.parameters("query") if _is_required_filter(parameter)]
+    empty = [name for name in filters if name not in paging.query]
+    guesses += [f"`{name}` is required, and an empty one is taken to select all records." for name in empty]
+    draft = RequestWriter(listing, parents).draft(parameters=dict.fromkeys(empty, "") | paging.query)
     draft.table |= {"extract": extract_path(extract)} | paging.keys
     draft.guesses += filter(None, [*guesses, paging.guess])
     return draft
+
+
+def _is_required_filter(parameter: Parameter) -> bool:
+    schema = parameter.schema
+    is_any_text = schema.type == "string" and not (schema.choices or schema.examples or schema.text("format"))
+    return parameter.is_required and is_any_text and last_word(parameter.name) not in ID_WORDS
 
 
 def _values_in(arrays: dict[FieldPath, Schema], value_at: FieldPath, noun: str) -> FieldPath:

@@ -121,6 +121,15 @@ def test_a_revision_is_sent_only_if_the_document_shows_that_the_service_compares
     assert "`revision`" in written.guesses
 
 
+def test_a_required_filter_of_the_list_hides_no_record():
+    document = notes()
+    search = {"name": "search", "in": "query", "required": True, "schema": TEXT}
+    document["paths"]["/notes"]["get"] = operation(result={"type": "array", "items": NOTE}, parameters=[search])
+    written = write_for(document)
+    assert written.operations["list"] == {"get": "/notes?search=", "extract": "*.text"}
+    assert "`search`" in written.guesses
+
+
 def test_setup_registers_the_user_who_logs_in():
     document = notes(**BEARER)
     account = record(["email", "password"], email=TEXT, password=TEXT)
