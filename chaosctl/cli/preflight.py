@@ -12,7 +12,7 @@ from chaosctl.cli.running import show_run
 from chaosctl.experiment.library import find_experiment
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.planning import load_plan
-from chaosctl.services.deployment.preflight_only import Example, PreflightResult, run_preflight
+from chaosctl.services.deployment.preflight_only import PreflightResult, ShownCall, run_preflight
 from chaosctl.support.errors import ChaosctlError
 from chaosctl.support.text import escape_controls, printable, shell_argument
 
@@ -58,12 +58,12 @@ def preflight(
         print_text(f"To get a verdict: {_run_command(experiment, overrides)}")
 
 
-def _print_document(file: str, examples: list[Example], error: ChaosctlError | None, *, has_run: bool) -> None:
+def _print_document(file: str, examples: list[ShownCall], error: ChaosctlError | None, *, has_run: bool) -> None:
     requests = [example._asdict() for example in examples]
     print_json({"file": file, "ran": has_run, "requests": requests, "error": str(error) if error else None})
 
 
-def _print_examples(examples: list[Example]) -> None:
+def _print_examples(examples: list[ShownCall]) -> None:
     if not examples:
         return
     key_width = max(len(example.key) for example in examples)

@@ -9,8 +9,8 @@ import tomlkit
 from chaosctl.experiment.load import load_file
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.support.errors import BadInput
-from tests.applications.execution.runs import require
 from tests.cli.commands import run_chaosctl
+from tests.services.servers.installed import require
 
 PAGE = Path(__file__).parents[2] / "docs" / "your-service.md"
 

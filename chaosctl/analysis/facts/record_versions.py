@@ -20,7 +20,7 @@ from chaosctl.recording.recording import Recording, cached_per_recording
 from chaosctl.support.grouping import first_of_each, grouped
 
 
-class Effect(NamedTuple):
+class AppliedUpdate(NamedTuple):
     """An update that has taken effect."""
 
     update: Call
@@ -33,7 +33,7 @@ class Rivals(NamedTuple):
 
     record: RecordHistory
     base: VersionedValue
-    effects: list[Effect]
+    effects: list[AppliedUpdate]
     """In the order of their proofs. Each but one is a lost update."""
     others: list[Call]
     """The attempts of the other updates."""
@@ -70,9 +70,9 @@ def _rivals(record: RecordHistory, base: VersionedValue, calls: list[Call], firs
     for value, attempts in grouped(calls, lambda call: call.invoked.value[1]).items():
         if acknowledged := [call for call in attempts if call.outcome == "ok" and not call.is_deferred]:
             first = min(acknowledged, key=_end_index)
-            effects.append(Effect(first, proof=first))
+            effects.append(AppliedUpdate(first, proof=first))
         elif value in first_reads:
-            effects.append(Effect(attempts[0], proof=first_reads[value]))
+            effects.append(AppliedUpdate(attempts[0], proof=first_reads[value]))
         else:
             others += attempts
     return Rivals(record, base, sorted(effects, key=lambda effect: effect.proof.last.index), others)

@@ -35,7 +35,7 @@ POLL_S = 1.0
 POLLS_BEFORE_NOTICE = 3
 
 
-class Example(NamedTuple):
+class ShownCall(NamedTuple):
     """What an operation, a login or a setup request has sent and got."""
 
     key: str
@@ -45,7 +45,7 @@ class Example(NamedTuple):
 class PreflightResult(NamedTuple):
     """The requests that were sent, and the mistake at which the preflight has stopped, if any."""
 
-    examples: list[Example]
+    examples: list[ShownCall]
     error: RunError | None
 
 
@@ -103,21 +103,21 @@ async def _show_retries(data_folders: list[Path], notify: Callable[[str], object
                 notify(f"Still trying {latest.key}: {latest.summary}")
 
 
-def _examples_of_requests(transcript: list[TranscriptLine]) -> list[Example]:
+def _examples_of_requests(transcript: list[TranscriptLine]) -> list[ShownCall]:
     """Return the first request of each key with each status. Reads before the first write only look for old data."""
     preparations = [line for line in transcript if not line.is_operation and line.key != READY]
     operations = [line for line in transcript if line.is_operation]
     since_first_write = list(dropwhile(lambda line: line.key in READ_ONLY_OPERATIONS, operations))
-    examples: dict[tuple[str, int], Example] = {}
+    examples: dict[tuple[str, int], ShownCall] = {}
     for line in preparations + (since_first_write or operations):
-        examples.setdefault((line.key, line.status), Example(line.key, line.summary))
+        examples.setdefault((line.key, line.status), ShownCall(line.key, line.summary))
     return list(examples.values())
 
 
-def _examples_of_calls(history: list[Operation]) -> list[Example]:
+def _examples_of_calls(history: list[Operation]) -> list[ShownCall]:
     """Return the first outcome of each kind for each operation of a server, whose driver shows us no requests."""
-    examples: dict[tuple[str, str], Example] = {}
+    examples: dict[tuple[str, str], ShownCall] = {}
     for row in history:
         if row.type != "invoke":
-            examples.setdefault((row.f, row.type), Example(row.f, f"{printable_json(row.value)}: {row.type}"))
+            examples.setdefault((row.f, row.type), ShownCall(row.f, f"{printable_json(row.value)}: {row.type}"))
     return list(examples.values())

@@ -32,7 +32,7 @@ class Api:
     def __init__(self, document: Table) -> None:
         self.document = document
         self.references = References(document)
-        self.operations: dict[tuple[str, str], Operation] = {}
+        self.operations: dict[tuple[str, str], ApiOperation] = {}
         """By method and `shape`."""
         for written_path, node in as_table(document.get("paths")).items():
             if written_path.startswith("x-") or len(written_path) > MAX_PATH_CHARS:
@@ -41,7 +41,7 @@ class Api:
             item = self.references.resolve(node)
             for method in HTTP_METHODS:
                 if isinstance(item.get(method), dict):
-                    self.operations.setdefault((method, shape(path)), Operation(self, method, path, item))
+                    self.operations.setdefault((method, shape(path)), ApiOperation(self, method, path, item))
 
     @cached_property
     def security_schemes(self) -> dict[str, Table]:
@@ -55,7 +55,7 @@ def shape(path: str) -> str:
     return PATH_PARAMETER.sub("{}", path).rstrip("/")
 
 
-class Operation:
+class ApiOperation:
     """One method of one path."""
 
     def __init__(self, api: Api, method: str, path: str, path_item: Table) -> None:

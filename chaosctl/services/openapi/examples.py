@@ -3,9 +3,9 @@
 import math
 import re
 from functools import lru_cache
-from typing import NamedTuple
+from typing import Annotated, NamedTuple
 
-from pydantic_core import SchemaError, SchemaValidator, core_schema
+from pydantic import StringConstraints, TypeAdapter, ValidationError
 
 from chaosctl.runner.workloads.records import FIRST_VALUE
 from chaosctl.services.experiment.marks import gap
@@ -50,7 +50,7 @@ _MAY_BE_UNIQUE = re.compile(r"(name|title|slug|key|code|login|label|id|sku|refer
 _NOT_PLAIN = re.compile(r"[{}\x00-\x1f]|<chaosctl-")
 
 
-class Example(NamedTuple):
+class MadeUpValue(NamedTuple):
     """A value for a request."""
 
     value: object
@@ -65,16 +65,16 @@ def is_plain(value: object) -> bool:
     return isinstance(value, int | float) and abs(value) < 2**63
 
 
-def example_of(schema: Schema, name: str, unique: str) -> Example:
+def example_of(schema: Schema, name: str, unique: str) -> MadeUpValue:
     """Return a value for the field `name`. `unique` goes into texts that may have to differ between records."""
     if schema.choices:
         given = [value for value in schema.examples if value in schema.choices]
         plain = [value for value in (*given, *schema.choices) if is_plain(value) and value != ""]
-        return Example(plain[0] if plain else gap(f"a value for `{name}`"), is_certain=len(schema.choices) == 1)
+        return MadeUpValue(plain[0] if plain else gap(f"a value for `{name}`"), is_certain=len(schema.choices) == 1)
     if schema.type == "boolean":
-        return Example(schema.keywords.get("default") is True, is_certain="default" in schema.keywords)
+        return MadeUpValue(schema.keywords.get("default") is True, is_certain="default" in schema.keywords)
     if schema.type in ("integer", "number"):
-        return Example(_number(schema))
+        return MadeUpValue(_number(schema))
     return _text(schema, name, unique)
 
 
@@ -83,15 +83,21 @@ def accepts(schema: Schema, text: str) -> bool:
     if not schema.limit("minLength", 0) <= len(text) <= schema.limit("maxLength", math.inf):
         return False
     validator = _validator_of(schema.text("pattern"))
-    return validator is not None and validator.isinstance_python(text)
+    if validator is None:
+        return False
+    try:
+        validator.validate_python(text)
+    except ValidationError:
+        return False
+    return True
 
 
 @lru_cache(maxsize=256)
-def _validator_of(pattern: str) -> SchemaValidator | None:
-    """Return None for a pattern that looks ahead. Unlike `re`, this engine matches in linear time."""
+def _validator_of(pattern: str) -> TypeAdapter[str] | None:
+    """Return None for a pattern that looks ahead. Unlike `re`, pydantic's engine matches in linear time."""
     try:
-        return SchemaValidator(core_schema.str_schema(pattern=pattern))
-    except SchemaError:
+        return TypeAdapter(Annotated[str, StringConstraints(pattern=pattern)])
+    except Exception:
         return None
 
 
@@ -112,24 +118,24 @@ def _number(schema: Schema) -> float:
     return int(value) if value == int(value) else value
 
 
-def _text(schema: Schema, name: str, unique: str) -> Example:
+def _text(schema: Schema, name: str, unique: str) -> MadeUpValue:
     kind = schema.text("format") or last_word(name)
     if kind == "binary" or schema.type == "file":
-        return Example(gap(f"the content of the file `{name}`"))
+        return MadeUpValue(gap(f"the content of the file `{name}`"))
     if kind in ADDRESSES:
-        return Example(ADDRESSES[kind])
+        return MadeUpValue(ADDRESSES[kind])
     if kind.startswith("uuid"):
-        return Example("{id}" if "{" in unique else "00000000-0000-4000-8000-000000000001")
+        return MadeUpValue("{id}" if "{" in unique else "00000000-0000-4000-8000-000000000001")
 
     given = [value for value in schema.examples if _is_harmless_text(value)]
     preferred = _preferred_texts(name, kind, given, unique)
     length = int(min(schema.limit("minLength", 1), MAX_TEXT_CHARS))
     for text in (*preferred, "x" * length + unique, "chaos", "x" * length, "X" * length, "1" * length):
         if all(accepts(schema, text.replace("{value}", value)) for value in TEST_VALUES):
-            return Example(text, is_certain=unique in text and _is_free_text(schema, name, kind))
+            return MadeUpValue(text, is_certain=unique in text and _is_free_text(schema, name, kind))
     if given or kind in FORMATS:  # We may have failed to read the pattern.
-        return Example(given[0] if given else FORMATS[kind])
-    return Example(gap(f"a value for `{name}` that fits its pattern and its length"))
+        return MadeUpValue(given[0] if given else FORMATS[kind])
+    return MadeUpValue(gap(f"a value for `{name}` that fits its pattern and its length"))
 
 
 def _preferred_texts(name: str, kind: str, given: list[str], unique: str) -> list[str]:

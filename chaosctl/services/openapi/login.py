@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from chaosctl.services.experiment.marks import gap
-from chaosctl.services.openapi.api import FORM, Api, Operation, shape
+from chaosctl.services.openapi.api import FORM, Api, ApiOperation, shape
 from chaosctl.services.openapi.examples import PASSWORD
 from chaosctl.services.openapi.names import last_word, squeezed
 from chaosctl.services.openapi.requests import HEADER_NAME, Draft, Parents, RequestWriter
@@ -28,7 +28,7 @@ _KINDS = ("bearer", "header", "basic", "cookie", "other")
 
 
 @dataclass
-class Login:
+class LoginDraft:
     """The keys of a service that concern the login."""
 
     headers: dict[str, str] = field(default_factory=dict)
@@ -43,7 +43,7 @@ class Login:
         return {key: value for key, value in keys.items() if value}
 
 
-def draft_login(api: Api, operations: Sequence[Operation], parents: Parents) -> Login:
+def draft_login(api: Api, operations: Sequence[ApiOperation], parents: Parents) -> LoginDraft:
     """Return what these operations need."""
     protected = [operation for operation in operations if operation.needs_login]
     if not protected:
@@ -54,7 +54,7 @@ def draft_login(api: Api, operations: Sequence[Operation], parents: Parents) -> 
 
     options = [schemes_of(option) for option in protected[0].security or ()]
     easiest = min(options, key=lambda schemes: (len(schemes), _KINDS.index(_kind_of(schemes[0]))))
-    login = Login()
+    login = LoginDraft()
     for scheme in easiest:
         _add_scheme(login, scheme, api, parents)
     if any(operation.security != protected[0].security for operation in protected):
@@ -62,8 +62,8 @@ def draft_login(api: Api, operations: Sequence[Operation], parents: Parents) -> 
     return login
 
 
-def _unnamed_login(api: Api, operations: Sequence[Operation], parents: Parents) -> Login:
-    login = Login()
+def _unnamed_login(api: Api, operations: Sequence[ApiOperation], parents: Parents) -> LoginDraft:
+    login = LoginDraft()
     headers = [header for operation in operations for header in operation.parameters("header")]
     if any(header.name.lower() == "authorization" for header in headers):
         _add_scheme(login, {"scheme": "bearer"}, api, parents)
@@ -83,7 +83,7 @@ def _kind_of(scheme: Table) -> str:
     return kind.lower() if kind.lower() in _KINDS else "other"
 
 
-def _add_scheme(login: Login, scheme: Table, api: Api, parents: Parents) -> None:
+def _add_scheme(login: LoginDraft, scheme: Table, api: Api, parents: Parents) -> None:
     kind, name = _kind_of(scheme), as_text(scheme.get("name"))
     if kind == "other":
         place = f"the query parameter {name} of each path" if scheme.get("in") == "query" else "their own header"
@@ -115,7 +115,7 @@ def _prefix_in(description: str) -> str:
     return quoted[1] if quoted else "Bearer"
 
 
-def _add_requests(login: Login, scheme: Table, api: Api, parents: Parents) -> bool:
+def _add_requests(login: LoginDraft, scheme: Table, api: Api, parents: Parents) -> bool:
     """Add the request that logs in, and one that registers its user. Return whether the document has the first."""
     operation = _password_flow(scheme, api) or _post_with_password(api, _LOGIN_PATH)
     if operation is None:
@@ -136,7 +136,7 @@ def _add_requests(login: Login, scheme: Table, api: Api, parents: Parents) -> bo
     return True
 
 
-def _add_account(login: Login, api: Api, parents: Parents) -> tuple[str, str, str]:
+def _add_account(login: LoginDraft, api: Api, parents: Parents) -> tuple[str, str, str]:
     """Return the name, email and password of a user, whom `setup` registers if the document shows how."""
     sign_up = _post_with_password(api, _SIGN_UP_PATH)
     if sign_up is None or sign_up.needs_login:
@@ -149,7 +149,7 @@ def _add_account(login: Login, api: Api, parents: Parents) -> tuple[str, str, st
     return account
 
 
-def _password_flow(scheme: Table, api: Api) -> Operation | None:
+def _password_flow(scheme: Table, api: Api) -> ApiOperation | None:
     """Return the operation of this document at which OAuth's password flow gets its token."""
     flow = scheme if scheme.get("flow") == "password" else as_table(as_table(scheme.get("flows")).get("password"))
     url = as_text(flow.get("tokenUrl"))
@@ -157,7 +157,7 @@ def _password_flow(scheme: Table, api: Api) -> Operation | None:
     return operation if operation and operation.body.properties else None
 
 
-def _post_with_password(api: Api, path_pattern: re.Pattern[str]) -> Operation | None:
+def _post_with_password(api: Api, path_pattern: re.Pattern[str]) -> ApiOperation | None:
     found = []
     for (method, path), operation in api.operations.items():
         if method == "post" and path_pattern.fullmatch(path.lower()):
@@ -168,7 +168,7 @@ def _post_with_password(api: Api, path_pattern: re.Pattern[str]) -> Operation | 
 
 
 def _credentials(
-    operation: Operation, user: str, email: str, password: str, *, is_login: bool = False
+    operation: ApiOperation, user: str, email: str, password: str, *, is_login: bool = False
 ) -> dict[FieldPath, object]:
     users: dict[FieldPath, object] = {}
     passwords: dict[FieldPath, object] = {}

@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
-from chaosctl.services.openapi.api import Operation, Parameter
+from chaosctl.services.openapi.api import ApiOperation, Parameter
 from chaosctl.services.openapi.examples import is_plain
 from chaosctl.services.openapi.names import ID_WORDS, last_word, squeezed
 from chaosctl.services.openapi.requests import Draft, Parents, RequestWriter
@@ -31,7 +31,7 @@ class Paging(NamedTuple):
     guess: str = ""
 
 
-def draft_list(listing: Operation, value_at: FieldPath, noun: str, parents: Parents) -> Draft:
+def draft_list(listing: ApiOperation, value_at: FieldPath, noun: str, parents: Parents) -> Draft:
     """Return the request, or only a guess that says why there is none."""
     result = listing.result
     arrays = {path: field for path, field in ({(): result} | result.fields).items() if field.type == "array"}
@@ -69,7 +69,7 @@ def _values_in(arrays: dict[FieldPath, Schema], value_at: FieldPath, noun: str) 
     return ()
 
 
-def _pagings_of(listing: Operation) -> Iterator[Paging]:
+def _pagings_of(listing: ApiOperation) -> Iterator[Paging]:
     """Yield the ways in which a list may have pages, those that the document states first."""
     size, number, offset, cursor = (_parameter(listing, names) for names in (SIZES, NUMBERS, OFFSETS, CURSORS))
     query: Table = {size.name: _page_size(size.schema)} if size else {}
@@ -100,7 +100,7 @@ def _page_size(schema: Schema) -> object:
     return int(max(min(PAGE_SIZE, schema.limit("maximum", PAGE_SIZE)), schema.limit("minimum", 1)))
 
 
-def _parameter(listing: Operation, names: Iterable[str]) -> Parameter | None:
+def _parameter(listing: ApiOperation, names: Iterable[str]) -> Parameter | None:
     by_name = {squeezed(parameter.name): parameter for parameter in listing.parameters("query")}
     for name in names:
         parameter = by_name.get(name)
@@ -110,7 +110,7 @@ def _parameter(listing: Operation, names: Iterable[str]) -> Parameter | None:
     return None
 
 
-def _field(listing: Operation, names: Iterable[str]) -> FieldPath:
+def _field(listing: ApiOperation, names: Iterable[str]) -> FieldPath:
     by_name: dict[str, FieldPath] = {}
     for path, field in listing.result.fields.items():
         if field.type in ("string", "integer", ""):

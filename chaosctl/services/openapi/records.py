@@ -4,7 +4,7 @@ import re
 from dataclasses import dataclass
 
 from chaosctl.services.experiment.marks import gap, gaps_in
-from chaosctl.services.openapi.api import Operation, shape
+from chaosctl.services.openapi.api import ApiOperation, shape
 from chaosctl.services.openapi.names import squeezed
 from chaosctl.services.openapi.paging import draft_list
 from chaosctl.services.openapi.requests import Draft, Parents, RequestWriter, ResourceIndex
@@ -20,14 +20,14 @@ _DELETED = re.compile(r"(is)?(deleted|archived|trashed|removed)(at)?")
 
 
 @dataclass
-class Plan:
+class ResourcePlan:
     """The requests that test one resource."""
 
     resource: Resource
     parents: Parents
     drafts: dict[str, Draft]
     """By the name of the operation. One with an empty table only says why the file lacks that operation."""
-    operations: list[Operation]
+    operations: list[ApiOperation]
     """What the document says about all of these requests, including those of the parents."""
 
     @property
@@ -43,7 +43,7 @@ class Plan:
         return sum(len(draft.guesses) for draft in (*self.parents.setup, *self.drafts.values()))
 
 
-def plan_for(resource: Resource, index: ResourceIndex) -> Plan:
+def plan_for(resource: Resource, index: ResourceIndex) -> ResourcePlan:
     parents = Parents(index, resource)
     field = choose_value_field(resource, index)
     drafts = {"create": _create(resource, field, parents), "read": _read(resource, field, parents)}
@@ -59,7 +59,7 @@ def plan_for(resource: Resource, index: ResourceIndex) -> Plan:
     if resource.listing and field:
         drafts["list"] = draft_list(resource.listing, field.read_at or field.created_at, resource.name, parents)
         operations.append(resource.listing)
-    return Plan(resource, parents, drafts, [*operations, *parents.operations])
+    return ResourcePlan(resource, parents, drafts, [*operations, *parents.operations])
 
 
 def _create(resource: Resource, field: ValueField | None, parents: Parents) -> Draft:
@@ -93,7 +93,7 @@ def _create(resource: Resource, field: ValueField | None, parents: Parents) -> D
     return draft
 
 
-def _idempotency_headers(operation: Operation) -> dict[str, object]:
+def _idempotency_headers(operation: ApiOperation) -> dict[str, object]:
     names = [parameter.name for parameter in operation.parameters("header")]
     return {name: "{id}" for name in names if _IDEMPOTENCY_KEY.fullmatch(squeezed(name))}
 
@@ -111,14 +111,14 @@ def _read(resource: Resource, field: ValueField | None, parents: Parents) -> Dra
     return draft
 
 
-def _add_missing(draft: Draft, operation: Operation) -> None:
+def _add_missing(draft: Draft, operation: ApiOperation) -> None:
     draft.table["missing"] = [404, 410] if "410" in operation.statuses else 404
     if "404" not in operation.statuses:
         draft.guesses.append(f"The document does not say that {operation} returns 404 for a missing record.")
 
 
 def _update(
-    resource: Resource, field: ValueField, update: Operation, parents: Parents, drafts: dict[str, Draft]
+    resource: Resource, field: ValueField, update: ApiOperation, parents: Parents, drafts: dict[str, Draft]
 ) -> Draft:
     fields = _repeated_fields(update, drafts["create"]) | _key_fields(resource, update)
     fields[field.updated_at] = field.placeholder
@@ -151,7 +151,7 @@ def _update(
     return draft
 
 
-def _repeated_fields(update: Operation, create: Draft) -> dict[FieldPath, object]:
+def _repeated_fields(update: ApiOperation, create: Draft) -> dict[FieldPath, object]:
     """Return what an update sends again. A PUT replaces the record, so it repeats all that the create has sent."""
     body, sent = update.body, create.table["body"]
     is_whole = update.method == "put"
@@ -165,7 +165,7 @@ def _repeated_fields(update: Operation, create: Draft) -> dict[FieldPath, object
     return fields
 
 
-def _key_fields(resource: Resource, update: Operation) -> dict[FieldPath, object]:
+def _key_fields(resource: Resource, update: ApiOperation) -> dict[FieldPath, object]:
     """Return the fields in which the body of an update repeats the ID."""
     body, is_whole = update.body, update.method == "put"
     fields: dict[FieldPath, object] = {}
@@ -187,7 +187,7 @@ class _Version:
     guesses: list[str]
 
 
-def _version_of(resource: Resource, update: Operation) -> _Version | None:
+def _version_of(resource: Resource, update: ApiOperation) -> _Version | None:
     read = resource.read
     if header := _if_match(update):
         guesses = [] if read.returns_header("ETag") else [f"The document does not say that {read} returns an ETag."]
@@ -205,23 +205,23 @@ def _version_of(resource: Resource, update: Operation) -> _Version | None:
     return _Version(extract_path(read_at or (name,)), [], [path], [guess])
 
 
-def _has_conflict(update: Operation) -> bool:
+def _has_conflict(update: ApiOperation) -> bool:
     return "409" in update.statuses or "412" in update.statuses
 
 
-def _if_match(operation: Operation) -> str:
+def _if_match(operation: ApiOperation) -> str:
     names = [parameter.name for parameter in operation.parameters("header")]
     return next((name for name in names if name.lower() == "if-match"), "")
 
 
-def _revision_field(resource: Resource, update: Operation) -> FieldPath:
+def _revision_field(resource: Resource, update: ApiOperation) -> FieldPath:
     for path, schema in update.body.own_fields(resource.name).items():
         if _REVISION.fullmatch(squeezed(path[-1])) and schema.is_scalar and not schema.is_read_only:
             return path
     return ()
 
 
-def _delete(resource: Resource, delete: Operation, parents: Parents, read: Draft) -> Draft:
+def _delete(resource: Resource, delete: ApiOperation, parents: Parents, read: Draft) -> Draft:
     required = [parameter.name for parameter in delete.parameters("header") if parameter.is_required]
     parameters = {name: value for name, value in _idempotency_headers(delete).items() if name in required}
     needs_version = _if_match(delete) in required

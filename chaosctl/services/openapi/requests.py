@@ -11,7 +11,7 @@ from urllib.parse import quote
 
 from chaosctl.experiment.placeholders import as_text
 from chaosctl.services.experiment.marks import gap, gaps_in
-from chaosctl.services.openapi.api import FORM, JSON, PATH_PARAMETER, Operation, shape
+from chaosctl.services.openapi.api import FORM, JSON, PATH_PARAMETER, ApiOperation, shape
 from chaosctl.services.openapi.examples import example_of, is_plain
 from chaosctl.services.openapi.names import ID_WORDS, last_word, singular, snake_case, squeezed
 from chaosctl.services.openapi.resources import Resource
@@ -66,7 +66,7 @@ class Parents:
     def __init__(self, index: ResourceIndex, child: Resource) -> None:
         self.index = index
         self.setup: list[Draft] = []
-        self.operations: list[Operation] = []
+        self.operations: list[ApiOperation] = []
         self._names: set[str] = set()
         self._ids: dict[Resource, str | None] = {child: None}
         """None while a request is being drafted, which ends a cycle."""
@@ -104,7 +104,7 @@ class Parents:
 class RequestWriter:
     """Drafts one request. `unique` goes into the texts that may have to differ between records."""
 
-    def __init__(self, operation: Operation, parents: Parents, unique: str = "1") -> None:
+    def __init__(self, operation: ApiOperation, parents: Parents, unique: str = "1") -> None:
         self._operation = operation
         self._parents = parents
         self._unique = unique

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import NamedTuple
 
-from chaosctl.services.openapi.api import PATH_PARAMETER, Api, Operation, shape
+from chaosctl.services.openapi.api import PATH_PARAMETER, Api, ApiOperation, shape
 from chaosctl.services.openapi.names import ID_WORDS, last_word, singular, snake_case, squeezed
 from chaosctl.services.openapi.schemas import FieldPath, Schema, extract_path
 
@@ -34,11 +34,11 @@ class Resource:
     name: str
     collection: str
     """Its path, by which `--resource` names it."""
-    create: Operation
-    read: Operation
-    updates: list[Operation]
-    delete: Operation | None
-    listing: Operation | None
+    create: ApiOperation
+    read: ApiOperation
+    updates: list[ApiOperation]
+    delete: ApiOperation | None
+    listing: ApiOperation | None
 
     @property
     def is_created_at_its_path(self) -> bool:
@@ -126,7 +126,7 @@ class Resource:
 def find_resources(api: Api) -> list[Resource]:
     """Return each GET of a path such as /notes/{id} for which some request seems to create the record."""
     operations = api.operations
-    posts_by_noun: dict[str, Operation] = {}
+    posts_by_noun: dict[str, ApiOperation] = {}
     for (method, path), operation in operations.items():
         if method == "post" and ("get", path + "/{}") not in operations:
             posts_by_noun.setdefault(singular(snake_case(path.rpartition("/")[2])), operation)
@@ -153,7 +153,7 @@ def find_resources(api: Api) -> list[Resource]:
     return resources
 
 
-def _updates_of(api: Api, collection: str, item: str, create: Operation) -> Iterator[Operation]:
+def _updates_of(api: Api, collection: str, item: str, create: ApiOperation) -> Iterator[ApiOperation]:
     """Yield the requests that may change a record, the likeliest first."""
     for method in ("patch", "put"):
         if update := api.operations.get((method, item)):
@@ -166,7 +166,7 @@ def _updates_of(api: Api, collection: str, item: str, create: Operation) -> Iter
         yield post
 
 
-def _create_of(api: Api, collection: str, item: str) -> Operation | None:
+def _create_of(api: Api, collection: str, item: str) -> ApiOperation | None:
     """Return the likeliest request to create a record. One that says so comes before one that does not."""
     places = [("post", collection), ("put", item), ("put", collection), ("post", item)]
     places += [("post", f"{collection}/{verb}") for verb in ("create", "new", "add")]

@@ -12,8 +12,8 @@ from chaosctl.services.experiment.marks import GAP, GUESS, gap, gaps_in, guesses
 from chaosctl.services.openapi.api import Api, shape
 from chaosctl.services.openapi.databases import Databases, read_databases
 from chaosctl.services.openapi.document import read_document
-from chaosctl.services.openapi.login import Login, draft_login
-from chaosctl.services.openapi.records import Plan, plan_for
+from chaosctl.services.openapi.login import LoginDraft, draft_login
+from chaosctl.services.openapi.records import ResourcePlan, plan_for
 from chaosctl.services.openapi.requests import Draft, RequestWriter, ResourceIndex
 from chaosctl.services.openapi.resources import Resource, find_resources
 from chaosctl.support.errors import BadInput
@@ -103,7 +103,7 @@ def _named(resources: list[Resource], path: str) -> list[Resource]:
     raise BadInput(f"--resource: {path} has no create with a read by ID. {escape_controls(advice)}")
 
 
-def _rank(plan: Plan) -> tuple[object, ...]:
+def _rank(plan: ResourcePlan) -> tuple[object, ...]:
     resource = plan.resource
     is_unsuitable = bool(_HAS_SIDE_EFFECTS.search(resource.name)) or resource.create.is_deprecated
     has_retries = "retries" in plan.drafts["create"].table
@@ -113,7 +113,7 @@ def _rank(plan: Plan) -> tuple[object, ...]:
 # The sections of the file.
 
 
-def _heading(api: Api, plan: Plan, others: list[str]) -> Iterator[str]:
+def _heading(api: Api, plan: ResourcePlan, others: list[str]) -> Iterator[str]:
     yield _INTRODUCTION
     if others:
         listing = _plain(f"Other resources, for --resource: {', '.join(others)}")
@@ -139,7 +139,7 @@ def _databases(databases: Databases) -> Iterator[str]:
     yield '# migrate = { start = ["python3", "manage.py", "migrate"], once = true }'
 
 
-def _service(api: Api, plan: Plan, login: Login, name: str, *, has_servers: bool) -> Iterator[str]:
+def _service(api: Api, plan: ResourcePlan, login: LoginDraft, name: str, *, has_servers: bool) -> Iterator[str]:
     yield f"[system.services.{toml_key(name)}]"
     yield _START_EXAMPLES
     yield f"start = {toml_text([gap('the words of the command that starts your service')])}"
@@ -159,7 +159,7 @@ def _service(api: Api, plan: Plan, login: Login, name: str, *, has_servers: bool
         yield "]"
 
 
-def _ready(api: Api, plan: Plan) -> Iterator[str]:
+def _ready(api: Api, plan: ResourcePlan) -> Iterator[str]:
     probes = []
     for (method, path), operation in api.operations.items():
         has_parameters = any(parameter.is_required for parameter in operation.parameters("query"))
@@ -173,7 +173,7 @@ def _ready(api: Api, plan: Plan) -> Iterator[str]:
     yield f"ready = {toml_text('http://{listen:8080}' + path)}"
 
 
-def _operations(plan: Plan, service: str) -> Iterator[str]:
+def _operations(plan: ResourcePlan, service: str) -> Iterator[str]:
     yield f"[system.services.{toml_key(service)}.operations]"
     if base_path := plan.resource.create.base_path:
         yield from _guesses(
@@ -202,7 +202,7 @@ def _plain(text: str) -> str:
 # What the terminal shows.
 
 
-def _advice(plan: Plan, others: list[str], text: str, databases: Databases) -> str:
+def _advice(plan: ResourcePlan, others: list[str], text: str, databases: Databases) -> str:
     gap_count, guess_count = len(list(gaps_in(text))), len(list(guesses_in(text)))
     summary = f"It tests {plan.resource.collection} with {', '.join(plan.sent)}"
     lines = [f"{summary}, on {' and '.join(databases.servers)}." if databases.servers else f"{summary}."]

@@ -5,7 +5,7 @@ import re
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from chaosctl.services.openapi.api import Operation
+from chaosctl.services.openapi.api import ApiOperation
 from chaosctl.services.openapi.examples import ADDRESSES, FORMATS, PROSE, TEST_VALUES, accepts
 from chaosctl.services.openapi.names import last_word, squeezed
 from chaosctl.services.openapi.requests import ResourceIndex
@@ -28,7 +28,7 @@ class ValueField(NamedTuple):
     created_at: FieldPath
     read_at: FieldPath
     """Empty if the document does not describe the response."""
-    update: Operation | None
+    update: ApiOperation | None
     updated_at: FieldPath
     schema: Schema
 
@@ -73,7 +73,7 @@ def _candidates(resource: Resource, index: ResourceIndex) -> Iterator[ValueField
         yield ValueField(path, read_at, update, updated_at, schema)
 
 
-def _update_of(path: FieldPath, resource: Resource) -> tuple[Operation | None, FieldPath]:
+def _update_of(path: FieldPath, resource: Resource) -> tuple[ApiOperation | None, FieldPath]:
     for update in resource.updates:
         updated_at = same_field(path, update.body, resource.name)
         if updated_at and _holds_any_value(updated_at[-1], update.body.fields[updated_at]):

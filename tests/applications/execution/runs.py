@@ -6,22 +6,15 @@ import subprocess
 import sys
 from pathlib import Path
 
-import pytest
-
 from chaosctl.applications.oracle.judge import judge_trials
 from chaosctl.applications.plan.trials import default_plan
 from chaosctl.experiment.toml.dump import as_written
 from chaosctl.experiment.values import toml_text
 from chaosctl.recording.files.stored_run import read_run
-from chaosctl.services.servers.system import load_system
 from tests.services.requests.experiments import EXAMPLES
+from tests.services.servers.installed import require
 
 CHAOSCTL = [sys.executable, "-m", "chaosctl"]
-
-
-def require(*kinds):
-    if missing := next(filter(None, (load_system(kind).install_command() for kind in kinds)), None):
-        pytest.skip(missing)
 
 
 def run_chaosctl(*arguments):

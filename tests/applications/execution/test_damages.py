@@ -22,8 +22,8 @@ from chaosctl.applications.oracle.verdict.write_coverage import WriteCoverage
 from chaosctl.services.servers.system import load_system
 from tests.applications.execution import shop_of_all_types as shop
 from tests.applications.execution.damages import Keys, Tables
-from tests.applications.execution.runs import require
 from tests.services.requests.experiments import with_program
+from tests.services.servers.installed import require
 
 pytestmark = [pytest.mark.processes, pytest.mark.thorough, pytest.mark.timeout(900)]
 

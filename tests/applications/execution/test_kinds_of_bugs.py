@@ -8,8 +8,9 @@ from typing import NamedTuple
 import pytest
 
 from chaosctl.support.errors import ExitCode
-from tests.applications.execution.runs import explore, require, run_chaosctl
+from tests.applications.execution.runs import explore, run_chaosctl
 from tests.services.requests.experiments import with_program
+from tests.services.servers.installed import require
 
 DOCS = Path(__file__).parents[3] / "docs" / "your-application.md"
 

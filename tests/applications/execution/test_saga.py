@@ -8,8 +8,9 @@ import pytest
 
 from chaosctl.recording.files.stored_run import read_run
 from chaosctl.support.errors import ExitCode
-from tests.applications.execution.runs import require, run_chaosctl
+from tests.applications.execution.runs import run_chaosctl
 from tests.services.requests.experiments import EXAMPLES
+from tests.services.servers.installed import require
 
 pytestmark = [pytest.mark.processes, pytest.mark.conformance, pytest.mark.timeout(900)]
 

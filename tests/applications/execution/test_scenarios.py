@@ -12,8 +12,9 @@ import pytest
 
 from chaosctl.services.servers.system import load_system
 from chaosctl.support.errors import ExitCode
-from tests.applications.execution.runs import CHAOSCTL, explore, require, run_chaosctl
+from tests.applications.execution.runs import CHAOSCTL, explore, run_chaosctl
 from tests.services.requests.experiments import EXAMPLES, with_program
+from tests.services.servers.installed import require
 from tests.waiting import wait_until
 
 pytestmark = [pytest.mark.processes, pytest.mark.timeout(900)]

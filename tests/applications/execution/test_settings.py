@@ -5,7 +5,7 @@ import pytest
 from chaosctl.runner.planning import load_plan
 from chaosctl.runner.run import run_on_processes
 from chaosctl.support.errors import BadInput
-from tests.applications.execution.runs import require
+from tests.services.servers.installed import require
 from tests.services.servers.plans import plan_with
 
 

@@ -9,8 +9,9 @@ from chaosctl.recording.calls import workload_calls
 from chaosctl.recording.files.stored_run import read_run
 from chaosctl.services.network.scenario_network import isolating_scenarios, network_for_iteration
 from chaosctl.support.errors import ExitCode
-from tests.applications.execution.runs import explore, require, run_chaosctl
+from tests.applications.execution.runs import explore, run_chaosctl
 from tests.services.requests.experiments import with_program
+from tests.services.servers.installed import require
 
 pytestmark = [pytest.mark.processes, pytest.mark.timeout(900)]
 

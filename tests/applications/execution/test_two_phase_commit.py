@@ -10,7 +10,7 @@ from chaosctl.applications.oracle.judge import judge_trials
 from chaosctl.applications.plan.trials import default_plan
 from chaosctl.runner.planning import load_plan
 from chaosctl.runner.run import run_on_processes
-from tests.applications.execution.runs import require
+from tests.services.servers.installed import require
 
 pytestmark = [pytest.mark.conformance, pytest.mark.processes]
 

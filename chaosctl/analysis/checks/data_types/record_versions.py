@@ -9,7 +9,7 @@ from chaosctl.analysis.checks.check import Check, Timing
 from chaosctl.analysis.checks.evidence import MAX_VALUE_CHARS, caller_name, count_text, key_name, operation_evidence
 from chaosctl.analysis.checks.needs import OfDataType, Sent
 from chaosctl.analysis.facts.deletes import is_conflict
-from chaosctl.analysis.facts.record_versions import Effect, Rivals, rivals_of
+from chaosctl.analysis.facts.record_versions import AppliedUpdate, Rivals, rivals_of
 from chaosctl.analysis.findings.advice import not_applicable, too_few_operations
 from chaosctl.analysis.findings.result import Anomaly, CheckResult, Damage, Evidence, Rank, passed, untested, violated
 from chaosctl.recording.recording import Recording
@@ -87,7 +87,7 @@ def _read_evidence(rivals: Rivals) -> Iterator[Evidence]:
         yield operation_evidence(read.last, f"{caller_name(read)} read {found} from {source}")
 
 
-def _update_evidence(rivals: Rivals, effect: Effect) -> Iterator[Evidence]:
+def _update_evidence(rivals: Rivals, effect: AppliedUpdate) -> Iterator[Evidence]:
     update, proof = effect
     value = update.invoked.value[1]
     change = f"the update to {value} with version {_version_text(rivals)}"

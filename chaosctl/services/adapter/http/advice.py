@@ -27,7 +27,7 @@ LIST_OF_METHODS = re.compile(r"[A-Z, ]{1,100}")
 """A header `Allow` that we can quote."""
 
 
-class Advice(NamedTuple):
+class Correction(NamedTuple):
     """What to do about an error."""
 
     text: str
@@ -56,20 +56,20 @@ def with_advice(mismatch: RequestMismatch, options: HttpOptions) -> str:
     return f"{as_sentence(str(mismatch).removesuffix(mismatch.hint))} {advice.text}"
 
 
-def _advice_for_status(exchange: Exchange, options: HttpOptions) -> Advice | None:
+def _advice_for_status(exchange: Exchange, options: HttpOptions) -> Correction | None:
     """Return advice for a status that means the same for every operation."""
     method = exchange.request.method
     if exchange.status in LOGIN_REQUIRED_STATUSES:
-        return Advice(_how_to_log_in(exchange, options))
+        return Correction(_how_to_log_in(exchange, options))
     if exchange.status == HTTPStatus.METHOD_NOT_ALLOWED:
         allowed = exchange.response.header("Allow") or ""
         remark = f" The header Allow of the response has {allowed}." if LIST_OF_METHODS.fullmatch(allowed) else ""
-        return Advice(f"Correct the method `{method.lower()}`, or its path.{remark}", key=method.lower())
+        return Correction(f"Correct the method `{method.lower()}`, or its path.{remark}", key=method.lower())
     if exchange.status == HTTPStatus.UNSUPPORTED_MEDIA_TYPE:
         example = 'headers = { Content-Type = "application/x-www-form-urlencoded" }'
-        return Advice(f"For JSON, write `body` as a table. For another type, name it, as in {example}.", key="body")
+        return Correction(f"For JSON, write `body` as a table. For another type, name it, as in {example}.", key="body")
     if exchange.status in BAD_BODY_STATUSES and method in METHODS_WITH_BODY:
-        return Advice(f"Add to `body` what the service needs, or correct it.{exchange.text_hint}", key="body")
+        return Correction(f"Add to `body` what the service needs, or correct it.{exchange.text_hint}", key="body")
     return None
 
 
@@ -87,32 +87,32 @@ def _how_to_log_in(exchange: Exchange, options: HttpOptions) -> str:
     return "Correct `login` or `headers`. If this response means that no value exists, name it in `missing`."
 
 
-def _advice_for_operation(mismatch: RequestMismatch, operation: str, expected: Expectation | None) -> Advice:
+def _advice_for_operation(mismatch: RequestMismatch, operation: str, expected: Expectation | None) -> Correction:
     """Return what usually helps with this operation. The text is empty if the error has a hint, or if nothing does."""
     is_not_found = mismatch.status in NO_SUCH_RESOURCE_STATUSES
     path_key = mismatch.exchange.request.method.lower() if mismatch.exchange else ""
     if mismatch.hint:
-        return Advice("")
+        return Correction("")
     if expected is None:
-        return Advice("Correct its path or its method.", path_key) if is_not_found else Advice("")
+        return Correction("Correct its path or its method.", path_key) if is_not_found else Correction("")
     if operation == "list":
         if mismatch.status:
-            return Advice("Correct its path.", path_key)
+            return Correction("Correct its path.", path_key)
         if expected.after:
-            return Advice(
+            return Correction(
                 "Correct `extract`. If the list has pages, set `next`, or write {page} or {offset}.", "extract"
             )
-        return Advice("")
+        return Correction("")
     return _advice_for_read(mismatch.status, operation, expected)
 
 
-def _advice_for_read(status: int, operation: str, expected: Expectation) -> Advice:
+def _advice_for_read(status: int, operation: str, expected: Expectation) -> Correction:
     if expected.after:
-        return Advice(f"Correct the path of `{operation}` or `{expected.after}`.")
+        return Correction(f"Correct the path of `{operation}` or `{expected.after}`.")
     if status in NO_SUCH_RESOURCE_STATUSES and operation in ("read", "dequeue"):
-        return Advice(f"If this means that no value exists, set missing = {status}.", "missing")
+        return Correction(f"If this means that no value exists, set missing = {status}.", "missing")
     if expected.is_unwritten:
-        return Advice("No client has written that key. If this response means so, name it in `missing`.", "missing")
+        return Correction("No client has written that key. If this response means so, name it in `missing`.", "missing")
     if expected.written:
-        return Advice(f"No fault was injected yet. Make `{operation}` in your file return what was written.")
-    return Advice("")
+        return Correction(f"No fault was injected yet. Make `{operation}` in your file return what was written.")
+    return Correction("")

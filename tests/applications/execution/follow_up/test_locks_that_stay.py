@@ -5,8 +5,9 @@ from pathlib import Path
 import pytest
 
 from chaosctl.support.errors import ExitCode
-from tests.applications.execution.runs import require, run_trial
+from tests.applications.execution.runs import run_trial
 from tests.services.requests.experiments import with_program
+from tests.services.servers.installed import require
 
 pytestmark = [pytest.mark.conformance, pytest.mark.processes]
 

@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 
 from chaosctl import api
-from tests.applications.execution.runs import require
 from tests.services.requests.experiments import with_program
+from tests.services.servers.installed import require
 
 pytestmark = [pytest.mark.processes, pytest.mark.conformance]
 

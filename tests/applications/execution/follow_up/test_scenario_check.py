@@ -8,10 +8,10 @@ from chaosctl import api
 from chaosctl.applications.execution.follow_up.scenario_check import reports_unfinished_work
 from chaosctl.applications.records.trials import Answer, ReferenceRun
 from chaosctl.applications.reference.redaction import Redactor
-from tests.applications.execution.runs import require
 from tests.applications.oracle.recordings import PAY
 from tests.applications.oracle.trips import trip
 from tests.services.requests.experiments import with_program
+from tests.services.servers.installed import require
 
 
 @pytest.mark.parametrize(

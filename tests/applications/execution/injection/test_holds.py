@@ -9,7 +9,8 @@ import pytest
 from chaosctl.applications.oracle.judge import judge_trials
 from chaosctl.recording.files.stored_run import read_run
 from chaosctl.support.errors import ExitCode
-from tests.applications.execution.runs import LATE_WRITE, copy_example, hold, require, run_chaosctl, run_trial
+from tests.applications.execution.runs import LATE_WRITE, copy_example, hold, run_chaosctl, run_trial
+from tests.services.servers.installed import require
 
 pytestmark = [pytest.mark.conformance, pytest.mark.processes]
 

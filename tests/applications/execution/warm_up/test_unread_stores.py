@@ -8,8 +8,9 @@ import pytest
 from chaosctl.applications.records.events import ReferenceRunEnded, WarmedUp
 from chaosctl.recording.events import events_of
 from chaosctl.recording.files.stored_run import read_run
-from tests.applications.execution.runs import explore, require, run_chaosctl
+from tests.applications.execution.runs import explore, run_chaosctl
 from tests.services.requests.experiments import with_program
+from tests.services.servers.installed import require
 
 pytestmark = [pytest.mark.processes, pytest.mark.timeout(900)]
 

@@ -11,8 +11,9 @@ from chaosctl.recording.events import events_of
 from chaosctl.recording.files.stored_run import read_run
 from chaosctl.runner.planning import load_plan
 from chaosctl.support.errors import ExitCode, RunError
-from tests.applications.execution.runs import LATE_WRITE, copy_example, require, run_trial
+from tests.applications.execution.runs import LATE_WRITE, copy_example, run_trial
 from tests.services.requests.experiments import with_program
+from tests.services.servers.installed import require
 
 pytestmark = [pytest.mark.processes, pytest.mark.conformance, pytest.mark.timeout(600)]
 
