@@ -53,7 +53,9 @@ def draft_login(api: Api, operations: Sequence[ApiOperation], parents: Parents) 
         return [api.security_schemes.get(name, {}) for name in option]
 
     options = [schemes_of(option) for option in protected[0].security or ()]
-    easiest = min(options, key=lambda schemes: (len(schemes), _KINDS.index(_kind_of(schemes[0]))))
+    # Without a request that issues it, a token can hardly exist in the empty database of a run. A password can.
+    kinds = _KINDS if _post_with_password(api, _LOGIN_PATH) else ("basic", *_KINDS)
+    easiest = min(options, key=lambda schemes: (len(schemes), kinds.index(_kind_of(schemes[0]))))
     login = LoginDraft()
     for scheme in easiest:
         _add_scheme(login, scheme, api, parents)
@@ -125,6 +127,8 @@ def _add_requests(login: LoginDraft, scheme: Table, api: Api, parents: Parents) 
         fields["grant_type",] = "password"
     draft = RequestWriter(operation, parents).draft(fields=fields)
     draft.guesses.append(f"{operation} is taken as the login.")
+    if operation.media_type == FORM and not login.sign_up:
+        draft.guesses.append("Its body is a form, so percent-encode any &, + or % in the two variables.")
     if _kind_of(scheme) != "cookie":
         paths = {squeezed(path[-1]): path for path, each in operation.result.fields.items() if each.is_scalar}
         token = next((paths[name] for name in TOKENS if name in paths), ())

@@ -45,9 +45,7 @@ def draft_list(listing: ApiOperation, value_at: FieldPath, noun: str, parents: P
         guesses.append(f"The document does not describe the records of {listing}, so `extract` is a guess.")
 
     paging = next(_pagings_of(listing))
-    # NestJS, for one, calls every parameter required. A made-up search term would hide all records.
-    filters = [parameter.name for parameter in listing.parameters("query") if _is_required_filter(parameter)]
-    empty = [name for name in filters if name not in paging.query]
+    empty = [name for name in _required_filters(listing) if name not in paging.query]
     guesses += [f"`{name}` is required, and an empty one is taken to select all records." for name in empty]
     draft = RequestWriter(listing, parents).draft(parameters=dict.fromkeys(empty, "") | paging.query)
     draft.table |= {"extract": extract_path(extract)} | paging.keys
@@ -55,10 +53,12 @@ def draft_list(listing: ApiOperation, value_at: FieldPath, noun: str, parents: P
     return draft
 
 
-def _is_required_filter(parameter: Parameter) -> bool:
-    schema = parameter.schema
-    is_any_text = schema.type == "string" and not (schema.choices or schema.examples or schema.text("format"))
-    return parameter.is_required and is_any_text and last_word(parameter.name) not in ID_WORDS
+def _required_filters(listing: ApiOperation) -> Iterator[str]:
+    """Yield the required search terms, which would hide all records if we made them up. NestJS requires them all."""
+    for name, _, schema, is_required, _ in listing.parameters("query"):
+        is_any_text = schema.type == "string" and not (schema.choices or schema.examples or schema.text("format"))
+        if is_required and is_any_text and last_word(name) not in ID_WORDS:
+            yield name
 
 
 def _values_in(arrays: dict[FieldPath, Schema], value_at: FieldPath, noun: str) -> FieldPath:
@@ -72,6 +72,8 @@ def _values_in(arrays: dict[FieldPath, Schema], value_at: FieldPath, noun: str) 
 def _pagings_of(listing: ApiOperation) -> Iterator[Paging]:
     """Yield the ways in which a list may have pages, those that the document states first."""
     size, number, offset, cursor = (_parameter(listing, names) for names in (SIZES, NUMBERS, OFFSETS, CURSORS))
+    if offset and _is_cursor(offset):
+        cursor, offset = offset, None
     query: Table = {size.name: _page_size(size.schema)} if size else {}
 
     link = _field(listing, NEXT_URLS)
@@ -92,6 +94,12 @@ def _pagings_of(listing: ApiOperation) -> Iterator[Paging]:
         yield Paging(query, {"next": extract_path(link)}, f"`{link[-1]}` is taken as the URL of the next page.")
     advice = "Add `next`, {page} or {offset}, or next = false if there is none."
     yield Paging({}, {}, f"The document shows no next page of {listing}. {advice}")
+
+
+def _is_cursor(offset: Parameter) -> bool:
+    """Return whether a parameter that is named like an offset takes a text which the service has issued."""
+    words = offset.description.lower()
+    return offset.schema.type == "string" and any(word in words for word in ("token", "cursor", "opaque"))
 
 
 def _page_size(schema: Schema) -> object:

@@ -59,6 +59,8 @@ def plan_for(resource: Resource, index: ResourceIndex) -> ResourcePlan:
     if resource.listing and field:
         drafts["list"] = draft_list(resource.listing, field.read_at or field.created_at, resource.name, parents)
         operations.append(resource.listing)
+    elif resource.listing:
+        drafts["list"] = Draft(guesses=[f"Once a field has the test value, add a `list` with {resource.listing}."])
     return ResourcePlan(resource, parents, drafts, [*operations, *parents.operations])
 
 

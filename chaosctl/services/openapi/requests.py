@@ -44,10 +44,10 @@ class Draft:
 class ResourceIndex:
     """Finds the resources of a document by their paths and by their names."""
 
-    def __init__(self, resources: Iterable[Resource]) -> None:
+    def __init__(self, resources: Iterable[Resource], unread: Iterable[Resource]) -> None:
         self.by_item_path: dict[str, Resource] = {}
         self._by_name: dict[str, list[Resource]] = defaultdict(list)
-        for resource in sorted(resources, key=lambda resource: len(resource.collection)):
+        for resource in (*sorted(resources, key=_path_length), *sorted(unread, key=_path_length)):
             self.by_item_path[shape(resource.read.path)] = resource
             self._by_name[squeezed(resource.name)].append(resource)
 
@@ -160,7 +160,9 @@ class RequestWriter:
             if parameter.name == name and parameter.schema.choices:
                 return _form_value(self._value(parameter.schema, (name,), {}))
         noun = match.string[: match.start()].rstrip("/").rpartition("/")[2]
-        if parent := index.named(noun):
+        is_whole_id = not match.string[match.end() :].startswith("/{")  # Unlike `owner` in /repos/{owner}/{repo}.
+        parent = index.named(noun) if is_whole_id else None
+        if parent:
             self._guesses.append(f"`{name}` in {self._operation} is taken as an ID from {parent.create}.")
         return self._parents.id_of(parent, name)
 
@@ -190,12 +192,19 @@ class RequestWriter:
         likely: dict[FieldPath, object] = {}
         for name, schema in body.properties.items():
             is_name = last_word(name) in ("name", "title", "username", "email") and schema.type == "string"
-            is_parent = last_word(name) == "id" and self._parent_for(name, schema) is not None
+            is_parent = self._is_likely_parent(name, schema)
             if (is_name or is_parent) and not schema.is_read_only and (name,) not in fields:
                 value = self._value(schema, (name,), {})
                 if not any(gaps_in(value)):
                     likely[name,] = value
         return likely | dict(fields)
+
+    def _is_likely_parent(self, name: str, schema: Schema) -> bool:
+        """Return whether an optional field plainly names a record that needs no parent itself."""
+        parent = self._parent_for(name, schema)
+        if parent is None or squeezed(name) != squeezed(f"{parent.name}_id"):
+            return False
+        return "{" not in parent.create.path and not parent.create.parameters("query")
 
     def _add_body(self, draft: Draft, fields: Fields) -> None:
         operation = self._operation
@@ -272,6 +281,10 @@ class RequestWriter:
         if schema.type == "string" and not parent.key.is_text:
             return parent_id.replace("}", "|text}")
         return parent_id
+
+
+def _path_length(resource: Resource) -> int:
+    return len(resource.collection)
 
 
 def _names_other_record(name: str) -> bool:

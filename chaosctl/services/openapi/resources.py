@@ -8,9 +8,9 @@ from typing import NamedTuple
 
 from chaosctl.services.openapi.api import PATH_PARAMETER, Api, ApiOperation, shape
 from chaosctl.services.openapi.names import ID_WORDS, last_word, singular, snake_case, squeezed
-from chaosctl.services.openapi.schemas import FieldPath, Schema, extract_path
+from chaosctl.services.openapi.schemas import ENVELOPES, FieldPath, Schema, extract_path
 
-_ITEM = re.compile(r"(?P<collection>.*/(?P<noun>[^/{}]+))/\{\}(?P<suffix>\.json)?")
+_ITEM = re.compile(r"(?P<collection>.*/(?P<noun>[^/{}]+)(/\{\})*)/\{\}(?P<suffix>\.json)?")
 _SAYS_CREATE = re.compile(r"(^|_)(create|add|new|insert|register)s?(_|$)")
 _SAYS_OTHER = re.compile(r"^(search|query|list|get|retrieve|find|filter|delete)s?(_|$)")
 _TASK_RECEIPT = re.compile(r"(task|job|operation)u?id|enqueuedat")
@@ -69,7 +69,8 @@ class Resource:
             return Key("", sent, is_text, f"`{sent[-1]}` is taken as the ID in {self.read}, and as any digits.")
         if path := self._field_named(self._likely_names(wanted), self.create.result):
             return self._key_at(path, f"The response of {self.create} has no `{wanted}`. Is `{path[-1]}` that ID?")
-        path = self._field_named([*names, *ID_WORDS], self.read.result) or ("id",)
+        envelopes = [name for name in ENVELOPES if self.create.result.field(name).type == "object"]
+        path = self._field_named([*names, *ID_WORDS], self.read.result) or (*envelopes[:1], "id")
         guess = f'The document does not say where {self.create} returns the ID. It may also be "header:Location".'
         return Key(extract_path(path), guess=guess)
 
@@ -134,7 +135,7 @@ def find_resources(api: Api) -> list[Resource]:
     resources = []
     for (method, path), read in operations.items():
         item = _ITEM.fullmatch(path)
-        if method != "get" or not item:
+        if method != "get" or not item or ("get", path + "/{}") in operations:  # The last is itself a collection.
             continue
         name = singular(snake_case(item["noun"]))
         suffix = item["suffix"] or ""
@@ -147,10 +148,33 @@ def find_resources(api: Api) -> list[Resource]:
                 read=read,
                 updates=list(_updates_of(api, collection, path, create)),
                 delete=operations.get(("delete", path)),
-                listing=operations.get(("get", collection)),
+                listing=_listing_of(api, collection, create, read),
             )
             resources.append(resource)
     return resources
+
+
+def find_unread_resources(api: Api) -> list[Resource]:
+    """Return the records that a POST creates, but that no request reads by ID. They can only be parents."""
+    resources = []
+    for (method, path), create in api.operations.items():
+        noun = path.rpartition("/")[2]
+        if method == "post" and "{" not in noun and ("get", path + "/{}") not in api.operations:
+            name = singular(snake_case(noun))
+            is_plural = name != snake_case(noun)
+            if is_plural and create.body.properties:
+                read = ApiOperation(api, "get", create.path.rstrip("/") + "/{id}", {"get": {}})
+                resources.append(Resource(name, create.path, create, read, updates=[], delete=None, listing=None))
+    return resources
+
+
+def _listing_of(api: Api, collection: str, create: ApiOperation, read: ApiOperation) -> ApiOperation | None:
+    """Return the list. If records are created below a parent but read by their ID alone, it is beside the create."""
+    for path in (shape(create.path), collection):
+        listing = api.operations.get(("get", path))
+        if listing and listing is not read:
+            return listing
+    return None
 
 
 def _updates_of(api: Api, collection: str, item: str, create: ApiOperation) -> Iterator[ApiOperation]:
@@ -168,7 +192,7 @@ def _updates_of(api: Api, collection: str, item: str, create: ApiOperation) -> I
 
 def _create_of(api: Api, collection: str, item: str) -> ApiOperation | None:
     """Return the likeliest request to create a record. One that says so comes before one that does not."""
-    places = [("post", collection), ("put", item), ("put", collection), ("post", item)]
+    places = [("post", collection), ("post", item), ("put", item), ("put", collection)]
     places += [("post", f"{collection}/{verb}") for verb in ("create", "new", "add")]
     candidates = [api.operations[place] for place in places if place in api.operations]
     post = api.operations.get(("post", collection))

@@ -113,6 +113,11 @@ class Schema:
         return self.keywords.get("readOnly") is True
 
     @property
+    def is_free_object(self) -> bool:
+        """Whether it is an object whose fields the document leaves to the client."""
+        return self.type == "object" and not self.properties
+
+    @property
     def is_scalar(self) -> bool:
         return self.type not in ("object", "array")
 

@@ -15,7 +15,7 @@ from chaosctl.services.openapi.document import read_document
 from chaosctl.services.openapi.login import LoginDraft, draft_login
 from chaosctl.services.openapi.records import ResourcePlan, plan_for
 from chaosctl.services.openapi.requests import Draft, RequestWriter, ResourceIndex
-from chaosctl.services.openapi.resources import Resource, find_resources
+from chaosctl.services.openapi.resources import Resource, find_resources, find_unread_resources
 from chaosctl.support.errors import BadInput
 from chaosctl.support.text import escape_controls, plural, shorten
 
@@ -61,7 +61,7 @@ def openapi_starter(file: Path, resource_path: str | None, compose_file: Path | 
     api = Api(read_document(file))
     resources = find_resources(api)
     _check_count(resources, api, file)
-    index = ResourceIndex(resources)
+    index = ResourceIndex(resources, find_unread_resources(api))
     chosen = _named(resources, resource_path) if resource_path else resources
     plan = min((plan_for(resource, index) for resource in chosen), key=_rank)
     others = sorted({resource.collection for resource in resources} - {plan.resource.collection})
@@ -107,7 +107,8 @@ def _rank(plan: ResourcePlan) -> tuple[object, ...]:
     resource = plan.resource
     is_unsuitable = bool(_HAS_SIDE_EFFECTS.search(resource.name)) or resource.create.is_deprecated
     has_retries = "retries" in plan.drafts["create"].table
-    return plan.gap_count, is_unsuitable, -len(plan.sent), not has_retries, plan.guess_count, len(resource.collection)
+    coverage = -len(plan.sent), resource.is_created_at_its_path, not has_retries
+    return plan.gap_count, is_unsuitable, coverage, plan.guess_count, len(resource.collection)
 
 
 # The sections of the file.

@@ -12,6 +12,8 @@ from chaosctl.services.openapi.requests import ResourceIndex
 from chaosctl.services.openapi.resources import Resource
 from chaosctl.services.openapi.schemas import FieldPath, Schema
 
+OWN_FIELD = "text"
+
 _HAS_MEANING = re.compile(
     r"ids?|pk|uu?id|ur[il]|path|email|password|secret|token|key|type|kind|colou?r|date|time|at|slug|status|state|code"
     r"|phone|icon|hash|version|revision|rev|etag|lat|latitude|lng|lon|longitude|timezone|currency|locale|language"
@@ -34,7 +36,7 @@ class ValueField(NamedTuple):
 
     @property
     def placeholder(self) -> str:
-        return "{value|text}" if self.schema.type == "string" else "{value}"
+        return "{value}" if self.schema.type in ("integer", "number") else "{value|text}"
 
     @property
     def is_free_text(self) -> bool:
@@ -44,7 +46,17 @@ class ValueField(NamedTuple):
 
 
 def choose_value_field(resource: Resource, index: ResourceIndex) -> ValueField | None:
-    return min(_candidates(resource, index), key=_rank, default=None)
+    return min(_candidates(resource, index), key=_rank, default=None) or _field_of_our_own(resource)
+
+
+def _field_of_our_own(resource: Resource) -> ValueField | None:
+    """Return a new field in an object that takes any, and that a read returns."""
+    for name, holder in resource.create.body.properties.items():
+        if holder.is_free_object and not holder.is_read_only and (name,) in resource.read.result.fields:
+            path = (name, OWN_FIELD)
+            updates = [update for update in resource.updates if update.body.field(name).is_free_object]
+            return ValueField(path, path, next(iter(updates), None), path, holder.field(OWN_FIELD))
+    return None
 
 
 def same_field(path: FieldPath, schema: Schema, noun: str) -> FieldPath:

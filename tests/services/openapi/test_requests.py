@@ -130,6 +130,45 @@ def test_a_required_filter_of_the_list_hides_no_record():
     assert "`search`" in written.guesses
 
 
+def test_an_object_with_free_fields_carries_the_value_and_the_id():
+    body = record(data={"type": "object"})
+    document = notes(body, body)
+    document["paths"]["/notes/{id}"]["patch"] = operation(body)
+    written = write_for(document)
+    sent = {"data": {"text": "{value|text}"}}
+    assert written.operations["create"] == {"post": "/notes", "body": sent, "extract": "data.id"}
+    assert written.operations["update"]["body"] == sent
+    assert "`text` carries" in written.guesses
+
+
+def test_a_parent_needs_no_read_and_the_list_may_be_beside_the_create():
+    document = notes()
+    offset = {"name": "offset", "in": "query", "schema": TEXT, "description": "The token of an earlier page."}
+    page = record(data={"type": "array", "items": NOTE}, next_page=record(offset=TEXT))
+    paths = document["paths"]
+    paths["/books"] = {"post": operation(record(["name"], name=TEXT), record(id=INTEGER), "201")}
+    paths["/books/{book}/notes"] = paths.pop("/notes") | {"get": operation(result=page, parameters=[offset])}
+    written = write_for(document)
+    assert [request["post"] for request in written.service["setup"]] == ["/books"]
+    paging = {"next": "next_page.offset", "next_parameter": "offset"}
+    assert written.operations["list"] == {"get": "/books/{book_id}/notes", "extract": "data.*.text"} | paging
+
+
+def test_the_record_is_the_last_parameter_of_the_longest_path():
+    paths = {
+        "/items/{kind}": {"post": operation(NOTE, NOTE, "201"), "get": operation()},
+        "/items/{kind}/{id}": {"get": operation(result=NOTE)},
+    }
+    read = write_for(notes(paths=paths)).operations["read"]
+    assert re.fullmatch(r"/items/<chaosctl-todo: .*>/\{key\}", read["get"])
+
+
+def test_a_post_to_the_path_of_the_record_is_the_create_and_its_put_the_update():
+    item = {"put": operation(NOTE, status="201"), "post": operation(NOTE, status="201"), "get": operation(result=NOTE)}
+    operations = write_for(notes(paths={"/notes/{name}": item})).operations
+    assert operations["create"]["post"] == operations["update"]["put"] == "/notes/{key}"
+
+
 def test_setup_registers_the_user_who_logs_in():
     document = notes(**BEARER)
     account = record(["email", "password"], email=TEXT, password=TEXT)
