@@ -50,6 +50,8 @@ def with_pending(recording: Recording, visibility: Visibility) -> Visibility:
             continue
         read_ns = read.call.invoked.time
         calm_since_ns = _calm_since_ns(recording, read_ns)
+        if read.witness:  # What it has shown may have taken effect only then.
+            calm_since_ns = max(calm_since_ns, read.witness.ended_ns)
         recent = {
             write
             for write in read.missed

@@ -200,6 +200,10 @@ def test_reads_of_a_counter_are_within_its_sums_and_the_final_one_has_each_ackno
     for read in reads:
         sums = sums_of_subsets(initial, [add for add in adds if add.begin < read.end])
         is_right &= min(sums) <= read.value <= max(sums)
+        # What a read has beyond all acknowledged adds comes from indeterminate ones, and must stay.
+        certain = sums_of_subsets(initial, [add for add in adds if add.begin < read.end and add.outcome == "ok"])
+        optional = sums_of_subsets(0, [add for add in adds if add.outcome == "info"])
+        is_right &= min(optional) + read.value - max(certain) <= surplus <= max(optional) + read.value - min(certain)
 
     run = record(*history).call("read", 20_000, 20_001, result=initial + sum(acknowledged) + surplus, final=True)
     expected = "pass" if is_right else "fail"

@@ -4,9 +4,12 @@
 """
 
 from ast import literal_eval
+from random import Random
 
 import pytest
 
+from chaosctl.analysis.metrics.consistency import lost_writes
+from chaosctl.recording.semantics import Semantics
 from tests.analysis.checks.recording_builder import RecordingBuilder
 
 
@@ -124,6 +127,43 @@ def test_elements_on_a_crashed_node_are_not_lost():
 )
 def test_every_counter_read_is_checked(text, expected):
     assert parse_operations(text).check("counter-bounds").result == expected
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        ("add 2; add 3 info:net-timeout; n1 5; final n1 2; final n2 2", "fail"),
+        ("add 2; add 3 info:net-timeout; n1 5; n2 2; final n1 5; final n2 5", "pass"),
+        ("add 2; add 3 info:net-timeout; n1 5; add 3; final n1 5; final n2 5", "fail"),
+        ("add -2; add -3 info:net-timeout; n1 -5; final n1 -2; final n2 -2", "fail"),
+        ("add 2; add 3 info:net-timeout; n1 5; add -3 info:net-timeout; final n1 2; final n2 2", "pass"),
+        ("add 2; add -1; add 3 info:net-timeout; n1 2; final n1 1; final n2 1", "pass"),  # The read was stale.
+        ("add 2; add 3 info:net-timeout; n2 5; final n1 2; final n2 -", "unknown"),  # n2 may still have it.
+    ],
+)
+def test_a_counter_ends_with_what_reads_have_shown_of_adds_that_timed_out(text, expected):
+    assert parse_operations(text).check("counter-bounds").result == expected
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_adds_that_timed_out_hide_no_loss_that_a_read_shows(seed):
+    random = Random(seed)
+    adds = [(random.randint(1, 5), random.choice(["ok", "info:net-timeout"])) for _ in range(20)]
+    adds += [(2, "ok"), (5, "info:net-timeout")]
+    total = sum(amount for amount, _outcome in adds)
+
+    def judge(final):
+        run = RecordingBuilder(nodes=1, semantics=Semantics.with_usual_names("counter", is_keyed=False))
+        for amount, outcome in adds:
+            run.then("add", outcome, value=amount, result=amount)
+        run.then("read", result=total).then("read", result=random.randrange(total))
+        run.call("read", 60_000, 60_001, result=final, final=True)
+        return [run.check(name).result for name in ("counter-bounds", "durability")], lost_writes(run.recording())
+
+    assert judge(total)[0] == ["pass", "pass"]
+    for lost_amount in (2, 5):
+        results, losses = judge(total - lost_amount)
+        assert (results, losses.lost_count) == (["fail", "fail"], 1)
 
 
 def test_an_impossible_read_of_a_counter_names_its_node_and_the_bounds():
