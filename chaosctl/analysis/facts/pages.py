@@ -7,17 +7,25 @@ proves nothing, and its end proves nothing either. But a page has no gap in its 
     created 1 2 3 4 5 6    returned [1 2 3]      may be a first page
     created 1 2 3 4 5 6    returned [6 5 4]      may be a first page, with the newest first
     created 1 2 3 4 5 6    returned [4 1 6]      may be a first page, in an order that we do not know
-    created 1 2 3 4 5 6    returned [1 2 4 5]    has skipped 3
+    created 1 2 3 4 5 6    returned [1 2 4 5]    may be a first page, because so few are in this order by chance
+    created 1 to 9         returned all but 3    has skipped 3
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from operator import attrgetter
 from typing import Any, NamedTuple, Self
 
 from chaosctl.node.event import SECOND_PAGE
 from chaosctl.recording.calls import Call
 from chaosctl.recording.events import node_events
 from chaosctl.recording.recording import Recording
+from chaosctl.recording.records import BEFORE_FIRST_ROW
 from chaosctl.support.units import END_OF_TIME
+
+MIN_ITEMS_IN_ORDER = 7
+"""Fewer items do not show that a service sorts by creation. In the order of a hash, n items are in that order too, one
+way round, with a probability of 2 / n!. From 7 on, that is below the 0.001 that `metrics/chance.py` calls chance.
+"""
 
 
 def may_have_unread_pages(recording: Recording) -> bool:
@@ -69,7 +77,7 @@ def skipped_items(shown: Sequence[ListedItem], lacking: Iterable[ListedItem]) ->
     That takes a response in the order of creation. It may be in another order at the same time, as the oldest rows of
     a table are if each update moves a row to its end. An item must then leave a gap in that order too.
     """
-    if len(shown) <= 2 or not is_in_order_of_creation(shown):  # Two items fit every order, one way round.
+    if _count_created_in_turn(shown) < MIN_ITEMS_IN_ORDER or not is_in_order_of_creation(shown):
         return set()
     skipped = set(lacking)
     for place_of in _orders_of([*shown, *skipped]):
@@ -84,6 +92,17 @@ def skipped_items(shown: Sequence[ListedItem], lacking: Iterable[ListedItem]) ->
 def is_in_order_of_creation(shown: Sequence[ListedItem]) -> bool:
     """Return whether the oldest or the newest item comes first, and so on, as far as the history tells."""
     return not shown or _is_sorted([item.created for item in shown])
+
+
+def _count_created_in_turn(items: Sequence[ListedItem]) -> int:
+    """Return the most items of which each was created after the one before. Concurrent ones fit either order."""
+    count = 0
+    reached = BEFORE_FIRST_ROW
+    for place in sorted((item.created for item in items), key=attrgetter("high")):
+        if place.low > reached:
+            count += 1
+            reached = place.high
+    return count
 
 
 def _orders_of(items: Sequence[ListedItem]) -> Iterator[Callable[[ListedItem], Place | None]]:

@@ -257,8 +257,8 @@ class ListMatchesReads(Check):
     clients repeat a wrong list for up to `recovery_timeout`.
 
     Unless the file has `next = false`, or its `next`, `{page}` or `{offset}` has led to a second page, a list that
-    lacks records may be only a first page, and the result is unknown. It still fails if it is in the order of creation,
-    and skips a record between two that it shows.
+    lacks records may be only a first page, and the result is unknown. It still fails if it has at least 7 records in
+    the order of creation, and skips a record between two that it shows.
     """
 
     anomaly = Anomaly("wrong list", is_main=False)

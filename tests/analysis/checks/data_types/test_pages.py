@@ -47,8 +47,7 @@ class Table:
 
     @classmethod
     def drawn(cls, order: str, random: Random) -> "Table":
-        smallest = 15 if order == "hash" else 1  # A few rows may be in the order of creation by chance.
-        return cls(order, is_descending=random.random() < 0.5, page_size=random.randint(smallest, 20))
+        return cls(order, is_descending=random.random() < 0.5, page_size=random.randint(1, 20))
 
     def live_rows(self) -> list[Row]:
         return [row for row in self.rows if not row.is_hidden]
@@ -107,6 +106,12 @@ def test_a_first_page_fails_only_if_the_file_rules_pages_out(order, seed):
     assert judge_list(clauses, table.page(), "none").counts["wrong"] == lacking
 
 
+@pytest.mark.parametrize("page_size", [3, 4, 5])
+def test_a_short_page_in_the_order_of_a_hash_is_no_gap_when_it_looks_sorted(page_size):
+    page = sorted(Random(page_size).sample(range(1, 21), page_size))  # Some hash puts just these first.
+    assert {judge_list(created(20), listed).result for listed in (page, page[::-1])} == {"unknown"}
+
+
 @pytest.mark.parametrize("seed", SEEDS)
 def test_a_list_with_every_record_passes(seed):
     random = Random(seed)
@@ -146,13 +151,14 @@ def test_only_a_second_page_proves_next(paging, events, verdict, advice):
     [
         (created(5), [], "unknown"),
         (created(5), [1, 5], "unknown"),
-        (created(5), [1, 2, 5], "fail"),
+        (created(9), [1, 2, 3, 4, 5, 9], "unknown"),
+        (created(9), [1, 2, 3, 4, 5, 6, 9], "fail"),
         (created(5), [1, 2, 2], "fail"),
-        (created(5, ids="axbcy"), [1, 3, 4], "unknown"),
-        (created(5, ids="xbayc"), [1, 3, 4], "fail"),
+        (created(9, ids="axbcdefgy"), [1, 3, 4, 5, 6, 7, 8], "unknown"),
+        (created(9, ids="xbaycdefg"), [1, 3, 4, 5, 6, 7, 8], "fail"),
         (["create 1 id=1", "create 2 id=2", "create 3 id=4 slow", "create 4 id=3", "final 3 3"], [1, 2, 4], "unknown"),
     ],
-    ids=["empty", "two", "gap", "twice", "sorted by ID", "not sorted by ID", "concurrent creates"],
+    ids=["empty", "two", "six", "gap", "twice", "sorted by ID", "not sorted by ID", "concurrent creates"],
 )
 def test_a_list_fails_only_if_no_order_explains_it(clauses, listed, verdict):
     assert judge_list(clauses, listed).result == verdict
