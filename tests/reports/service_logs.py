@@ -10,7 +10,7 @@ ACCESS_LOG = [
 ]
 
 
-def logged(store, lines, *, at_ms=4000, well_at_ms=None, blamed=(), events=(), **check):
+def logged(store, lines, *, at_ms=4000, well_at_ms=None, blamed=(), events=(), calls=(), **check):
     """Return a failed run of a service with these lines (ms, node, text), and faults from 2 to 5 s and 7 to 8 s."""
     builder = RunBuilder(pattern="", subject_kind="service", workload="register")
     builder.fault(2000, 5000, name="first", targets=("n1",)).fault(7000, 8000, name="second", targets=("n3",))
@@ -19,6 +19,8 @@ def logged(store, lines, *, at_ms=4000, well_at_ms=None, blamed=(), events=(), *
         builder.event(*event, "runner")
     for call_ms in range(0, 10_000, 100):
         builder.call(call_ms, 5)
+    for call_ms, took_ms, outcome, status in calls:
+        builder.call(call_ms, took_ms, outcome, status=status)
     evidence = {"text": "It went wrong", "time_ns": at_ms and at_ms * MS, "faults": blamed, "node": "n1"}
     earlier = [{"text": "All was well", "time_ns": well_at_ms * MS}] if well_at_ms else []
     failed = {"result": "fail", "why": "It went wrong.", "evidence": [*earlier, evidence]} | check

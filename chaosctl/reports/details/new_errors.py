@@ -53,10 +53,16 @@ def new_error_of(run: StoredRun) -> LoggedError | None:
     return None
 
 
-def error_logged_during(run: StoredRun, spans: Sequence[Span]) -> LoggedError | None:
-    """Return the error that any node logged most in these merged spans, whether or not it was new."""
-    errors = [repeats for repeats in _within(spans, _repeats_of(run)) if repeats[0].is_error]
-    return _most_logged(errors)
+def error_logged_during(
+    run: StoredRun, spans: Sequence[Span], *, period: Span, only_in: Sequence[Span]
+) -> LoggedError | None:
+    """Return the error that any node logged most in these merged spans, whether or not it was new.
+
+    An error is routine, and left out, if it was logged at any time of the `period` that is not `only_in` those spans.
+    """
+    errors = [repeats for repeats in _within([period], _repeats_of(run)) if repeats[0].is_error]
+    unusual = [repeats for repeats in errors if _within(only_in, [repeats]) == [repeats]]
+    return _most_logged(_within(spans, unusual))
 
 
 def _failed_starts(recording: Recording) -> Iterator[tuple[str, Span]]:

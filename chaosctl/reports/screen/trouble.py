@@ -8,7 +8,6 @@ The caller must still pass them through `printable`.
 """
 
 import re
-from collections import Counter
 from collections.abc import Iterator, Sequence
 from operator import attrgetter
 
@@ -23,7 +22,7 @@ from chaosctl.analysis.findings.overload import OVERLOADED, describe_overloads
 from chaosctl.analysis.metrics.demand import demand_of
 from chaosctl.faults.node_faults import Crash
 from chaosctl.faults.wording import name_nodes
-from chaosctl.recording.calls import Call
+from chaosctl.recording.calls import Call, calls_of
 from chaosctl.recording.event_types.consensus import CommandRejected
 from chaosctl.recording.event_types.runner import Died, Killed, LimitReached, PastNetwork, Problem, StepRepeated
 from chaosctl.recording.events import events_of
@@ -32,7 +31,7 @@ from chaosctl.recording.files.node_logs import LOG_DELAY_NS, has_timed_logs
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.files.verdict_document import Verdict, VerdictDocument
 from chaosctl.recording.recording import Recording
-from chaosctl.recording.spans import merge_spans
+from chaosctl.recording.spans import Span, merge_spans
 from chaosctl.reports.details.anomalies import failed_checks
 from chaosctl.reports.details.failed_requests import failures_without_fault
 from chaosctl.reports.details.log_quotes import STACK_FRAME
@@ -42,7 +41,7 @@ from chaosctl.reports.details.slowness import lasting_slowness
 from chaosctl.reports.details.tables import overall_value
 from chaosctl.reports.screen.values import measured_text
 from chaosctl.reports.wording.formatting import join_nonempty, time_text
-from chaosctl.support.grouping import first_of_each
+from chaosctl.support.grouping import first_of_each, grouped
 from chaosctl.support.text import shorten
 from chaosctl.support.units import to_ns
 
@@ -100,7 +99,7 @@ def _problem_count(run: StoredRun, problem: Problem) -> int:
 
 
 def _failed_requests(run: StoredRun) -> str:
-    """Return how many requests failed before any fault, with the error that was logged meanwhile, or else their own."""
+    """Return how many requests failed before any fault, and with which error."""
     calls = failures_without_fault(run.recording)
     if not calls:
         return ""
@@ -108,19 +107,37 @@ def _failed_requests(run: StoredRun) -> str:
     under_load = [call for call in calls if call.invoked.index in counted]
     when = "without a fault" if under_load else "at startup"
     calls = under_load or calls
-    [(most_common_label, _count)] = Counter(call.last.error_label for call in calls).most_common(1)
-    error = _error_logged_during(run, calls) or most_common_label or "no response"
-    text = f"{count_text(len(calls), 'request')} failed {when}: {shorten(error, MAX_QUOTE_CHARS)}"
+    text = f"{count_text(len(calls), 'request')} failed {when}: {shorten(_main_error(run, calls), MAX_QUOTE_CHARS)}"
     if under_load and all(call.last.retry_after for call in under_load):
         return f"{text}. Lower {load_key(run.recording)}."
     return text
 
 
-def _error_logged_during(run: StoredRun, calls: Sequence[Call]) -> str:
-    # Both rows of a request of the preflight have the time 0, and `waited` tells how much earlier they were.
-    spans = merge_spans((call.due_ns, call.ended_ns - call.last.waited + LOG_DELAY_NS) for call in calls)
-    error = error_logged_during(run, spans)
+def _main_error(run: StoredRun, calls: Sequence[Call]) -> str:
+    """Return the most common error of these requests, in the words of the log if that explains it."""
+    typical = max(grouped(calls, attrgetter("last.error_label")).values(), key=len)
+    return _error_logged_for(run, typical) or typical[0].last.error_label or "no response"
+
+
+def _error_logged_for(run: StoredRun, calls: Sequence[Call]) -> str:
+    """Return the error that was logged while these requests failed, and never while all requests succeeded.
+
+    An error explains no timeout, because the service has not responded with it. It may even be the timeout's effect.
+    """
+    responded = [call for call in calls if call.last.status or not call.was_given_up]
+    if not responded:
+        return ""
+    all_calls = calls_of(run.recording)
+    spans = _logging_spans(responded)
+    failing = _logging_spans([call for call in all_calls if call.outcome != "ok"])
+    first_due_ns = min(call.due_ns for call in all_calls)
+    error = error_logged_during(run, spans, period=(first_due_ns, spans[-1][1]), only_in=failing)
     return error.text if error else ""
+
+
+def _logging_spans(calls: Sequence[Call]) -> list[Span]:
+    # Both rows of a request of the preflight have the time 0, and `waited` tells how much earlier they were.
+    return merge_spans((call.due_ns, call.ended_ns - call.last.waited + LOG_DELAY_NS) for call in calls)
 
 
 def logged_error(run: StoredRun) -> str:
