@@ -16,6 +16,7 @@ from typing import Any
 import msgspec
 from msgspec.structs import replace
 
+from chaosctl.recording.conflicts import Request, unexplained_conflicts
 from chaosctl.recording.event_types.runner import NotRecovered
 from chaosctl.recording.events import events_of
 from chaosctl.recording.rate_limits import find_crowded_out
@@ -252,4 +253,14 @@ def _all_calls(recording: Recording) -> list[Call]:
             calls.append(Call(row, None, due_ns + timeout_ns, recording.info.verb_of(row.f), key_noun))
         elif row.process in open_positions:
             calls[open_positions.pop(row.process)].completed = row
-    return calls
+    return _with_failed_conflicts(calls)
+
+
+def _with_failed_conflicts(calls: list[Call]) -> list[Call]:
+    """Return the calls, with each conflict that no write explains as a plain failure (`conflicts.py`)."""
+    if not any(call.invoked.version for call in calls):
+        return calls
+    reads = (Request(call.invoked, call.last) for call in calls if call.verb == "read")
+    writes = (Request(call.invoked, call.last) for call in calls if call.verb in ("create", "update", "delete"))
+    failed = {conflict.invoked.index for conflict in unexplained_conflicts(reads, writes)}
+    return [call.as_failed() if call.invoked.index in failed else call for call in calls]

@@ -12,9 +12,11 @@ from random import Random
 import pytest
 from msgspec.structs import replace
 
+from chaosctl.analysis.facts.deletes import is_conflict
 from chaosctl.analysis.verdict.checking import judge_check
 from chaosctl.analysis.verdict.proofs import checks_with_proofs, proofs_in
 from chaosctl.node.messages import ErrorCode
+from chaosctl.recording.calls import calls_of
 from chaosctl.recording.record_versions import VersionedValue
 from chaosctl.runner.workloads.operation_log import OperationLog, Sender, outcome_of
 from chaosctl.runner.workloads.records import Records, RecordsOptions
@@ -41,6 +43,8 @@ class Store:
     compares: bool = True
     locks: bool = True
     lags: bool = False
+    rejects_updates: bool = False
+    """Whether it is in an outage, in which each update gets the response of a conflict."""
     records: dict = dataclasses.field(default_factory=dict)
     applied: set = dataclasses.field(default_factory=set)
 
@@ -55,6 +59,8 @@ class Store:
         if f == "read" and values:
             shown = values[: self.random.randint(1, len(values))] if self.lags else values
             return {"type": "read_ok", "value": shown[-1], "version": VERSIONS[self.versions](shown)}
+        if f == "update" and self.rejects_updates:
+            return CONFLICT
         if not values:
             return MISSING if f == "read" or "version" not in request else CONFLICT
         if self.compares and "version" in request and request["version"] != VERSIONS[self.versions](values):
@@ -128,9 +134,14 @@ class Run:
         if mishap != 0:
             end(outcome_of(self.workload, invocation, reply))
 
+    def recording(self):
+        return dataclasses.replace(RecordingBuilder(workload="records").recording(), operations=self.rows)
+
     def check(self, name):
-        empty = RecordingBuilder(workload="records").recording()
-        return judge_check(name, dataclasses.replace(empty, operations=self.rows))
+        return judge_check(name, self.recording())
+
+    def conflicts(self):
+        return [call for call in calls_of(self.recording()) if is_conflict(call)]
 
     def lost_updates(self):
         bases = {row.value[1]: row.version for row in self.rows if row.type == "invoke" and row.f == "update"}
@@ -150,6 +161,28 @@ def test_a_correct_store_passes_despite_repeats_timeouts_and_reused_ids(versions
         assert all(("version" in request) == (request["type"] in versioned) for request in run.requests)
         attempts = {(each["value"], each["version"]) for each in run.requests if each["type"] == "update"}
         assert len(attempts) == len(dict(attempts)), "all attempts of an update send one version"
+
+
+@pytest.mark.parametrize("lags", [False, True])
+@pytest.mark.parametrize("retries", [{}, {"retried": ("update",), "update_retries": 2}], ids=["once", "retried"])
+def test_each_conflict_of_a_correct_store_is_a_true_response(lags, retries):
+    options = {"sends": ("create", "read", "update", "delete"), "versioned": ("update", "delete"), **retries}
+    for seed in range(3):
+        run = Run(Store(Random(seed), lags=lags), is_flaky=not lags, races_deletes=True, **options).play()
+        run.send(*run.workload.final())  # Only a read shows that a proxy's repeat has met its own write.
+        run.finish(may_remain=0)
+        assert {call.has_result for call in run.conflicts()} == {True}, seed
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_a_conflict_is_a_failed_request_if_its_version_was_current(seed):
+    run = Run(Store(Random(seed))).play()
+    outage_index = len(run.rows)
+    run.store.rejects_updates = True
+    in_outage = [call for call in run.play().conflicts() if call.invoked.index >= outage_index]
+    current = {values[-1] for values in run.store.records.values()}
+    assert [call.has_result for call in in_outage] == [call.invoked.version.value not in current for call in in_outage]
+    assert sum(not call.is_in_time for call in in_outage) > len(in_outage) / 2
 
 
 def test_reads_from_a_replica_that_lags_lose_no_update():

@@ -1,0 +1,81 @@
+"""Finds the conflicts that no write explains. They are failed requests, although the file calls them conflicts.
+
+A service may respond alike to the loser of a race and in an outage, as with status 503. A conflict is a true response
+only if another write of its record may have replaced the value whose version it sent:
+
+    read 1    update to 2: ok          update to 3 with the version of 1: conflict    true
+    read 1    update to 2: conflict    update to 3 with the version of 1: conflict    both have failed
+
+Such a write was sent before the conflict's response, and was not known to be done when the write of that value began.
+We go by that write and not by the read, because a read may be stale. It counts if it was acknowledged, or if a read has
+shown its effect, which covers a proxy's repeat. If it is indeterminate, it counts unless a read after the conflict
+still returns the old value.
+"""
+
+from collections.abc import Iterable, Iterator, Sequence
+from typing import NamedTuple
+
+from chaosctl.recording.record_versions import CONFLICT
+from chaosctl.recording.records import BEFORE_FIRST_ROW, Operation
+from chaosctl.support.grouping import grouped
+from chaosctl.support.units import END_OF_TIME
+
+
+class Request(NamedTuple):
+    """The rows of an operation on one record. Its argument and its result begin with the record and a value."""
+
+    invoked: Operation
+    last: Operation
+
+    @property
+    def record(self) -> object:
+        return self.invoked.value[0]
+
+    @property
+    def value(self) -> str:
+        """What it writes or has read, as a text, because a read may return anything. A delete and a miss have None."""
+        return repr(self.last.value[1])
+
+
+def unexplained_conflicts(reads: Iterable[Request], writes: Iterable[Request]) -> Iterator[Request]:
+    """Yield the writes that were rejected for a version which nothing can have made outdated."""
+    reads_by_record = grouped((read for read in reads if read.last.type == "ok"), lambda read: read.record)
+    for name, own_writes in grouped(writes, lambda write: write.record).items():
+        record = _Record(reads_by_record[name], own_writes)
+        for write in own_writes:
+            is_conflict = write.last.error_label == CONFLICT
+            if is_conflict and write.invoked.version and not record.explains(write, repr(write.invoked.version.value)):
+                yield write
+
+
+class _Record:
+    """The writes of one record that may have taken effect, and what its reads have shown."""
+
+    def __init__(self, reads: Sequence[Request], writes: Sequence[Request]) -> None:
+        self._first_read_indexes = {read.value: read.last.index for read in reversed(reads)}
+        self._last_read_indexes = {read.value: read.invoked.index for read in reads}
+        self._attempts = grouped(writes, lambda write: write.value)
+        self._possible = [write for write in writes if write.last.type != "fail" or self._has_taken_effect(write)]
+
+    def explains(self, conflict: Request, base: str) -> bool:
+        """Return whether the version of the value `base` may have been outdated by the end of this conflict."""
+        origins = self._attempts[base]
+        since_index = origins[0].invoked.index if origins else BEFORE_FIRST_ROW
+        is_base_read_later = self._last_read_indexes.get(base, BEFORE_FIRST_ROW) > conflict.last.index
+        for write in self._possible:
+            if write.invoked.index > conflict.last.index:
+                break
+            is_earlier = self._effect_index(write) < since_index
+            is_origin = origins == [write]  # Of several attempts, each may have given the same value a new version.
+            if not (is_earlier or is_origin) and (self._has_taken_effect(write) or not is_base_read_later):
+                return True
+        return False
+
+    def _effect_index(self, write: Request) -> int:
+        """Return the row by which a write has taken effect, as its response or the first read of its value shows."""
+        if write.last.type == "ok" and not write.last.deferred:
+            return write.last.index
+        return self._first_read_indexes.get(write.value, END_OF_TIME)
+
+    def _has_taken_effect(self, write: Request) -> bool:
+        return write.last.type == "ok" or write.value in self._last_read_indexes
