@@ -1,7 +1,7 @@
 """Reads a list whose pages have only a number, or an offset. `pages.py` follows those that name the next one.
 
     get = "/notes?page={page}"          0, 1, 2 or 1, 2, 3
-    get = "/notes?offset={offset}"      the number of items on all earlier pages, whatever size the file asks for
+    get = "/notes?offset={offset}"      0 or 1, plus the items on all earlier pages, whatever size the file asks for
 
 No page says that it is the last, and a short one may only be filtered. So we go on until a page is empty, has status
 404, or is a repeat. Services differ in what they return outside their list:
@@ -15,7 +15,8 @@ No page says that it is the last, and a short one may only be filtered. So we go
 | one that ignores the query | the first page | the first page |
 
 So page 0 is the first exactly if it has an item that the pages from 1 lack. The preflight finds that out, and all
-adapters share the result.
+adapters share the result. Offsets count from 1 if there is no offset 0, or if 0 and 1 give the same page and 2 another.
+SCIM's `startIndex` does that (RFC 7644, 3.4.2.4).
 
 A create or a delete between two requests shifts items across the edge of a page, so that a correct service seems to
 repeat or skip one. So we read a list again, and blame the service only for what it does while its rows stay the same.
@@ -66,6 +67,11 @@ class Page:
         """What a repeat of this page has too. We prefer values, because an item may have a field such as its age."""
         return tuple(sorted(map(repr, self.values if self.has_distinct_values else self.items)))
 
+    def is_same_as(self, other: "Page") -> bool:
+        """Return whether both pages have the same items in the same order. A single value may be that of two rows."""
+        are_values_telling = self.has_distinct_values and len(self.values) > 1
+        return self.values == other.values if are_values_telling else self.items == other.items
+
     def is_within(self, pages: Iterable["Page"]) -> bool:
         """Return whether these pages have all items of this one."""
         lacking = set(self.content)
@@ -91,7 +97,7 @@ class _Pass(NamedTuple):
     pages: list[Page]
     """An empty list has its one empty page."""
     first_page: int | None = None
-    """The number that this pass suggests for the first page, if any."""
+    """The number or offset that this pass suggests for the first page, if any."""
 
     @property
     def content(self) -> list[tuple[str, ...]]:
@@ -148,19 +154,28 @@ class NumberedList:
             self._proof.update(lambda old: msgspec.structs.replace(old, has_second_page=True))
 
     def _read_once(self) -> _Pass:
-        if self._placeholder == OFFSET:
-            return _Pass(self._pages_from(0, self._fetch(0)))
         first_page = self._proof.read().first_page
         if first_page is None or self._is_preflight:
-            return self._read_from_either_start()
+            return self._read_from_either_offset() if self._placeholder == OFFSET else self._read_from_either_page()
         return _Pass(self._pages_from(first_page, self._fetch(first_page)))
 
-    def _read_from_either_start(self) -> _Pass:
+    def _read_from_either_offset(self) -> _Pass:
+        """Decide by the first items alone whether offsets count from 1, so that a bug at a later edge still shows."""
+        zero = self._page_zero()
+        if zero is None or not zero.items:
+            return self._read_without_zero(zero)
+        one = self._page_after(zero, 1)
+        if one is not None and one.is_same_as(zero):
+            two = self._page_after(one, 2)
+            if two is None or not two.is_same_as(one):  # Otherwise the service rounds the offset down, or ignores it.
+                return _Pass(self._pages_from(1, one), first_page=1)
+        return _Pass(self._pages_from(0, zero), first_page=0)
+
+    def _read_from_either_page(self) -> _Pass:
         """Read page 0 and the pages from 1, and decide whether page 0 belongs to the list."""
         zero = self._page_zero()
         if zero is None or not zero.items:
-            pages = self._pages_from(1, self._fetch(1) if zero is None else self._page_after(zero, 1) or zero)
-            return _Pass(pages, first_page=1 if pages[0].items else None)
+            return self._read_without_zero(zero)
         one = self._page_after(zero, 1)
         if one is None:
             return _Pass([zero], first_page=0)
@@ -169,6 +184,11 @@ class NumberedList:
             # A single page may also be page 0 of a service that repeats its last page.
             return _Pass(pages, first_page=1 if len(pages) > 1 else None)
         return _Pass([zero, *pages], first_page=0)
+
+    def _read_without_zero(self, empty: Page | None) -> _Pass:
+        """Read a list whose position 0 is rejected or `empty`."""
+        pages = self._pages_from(1, self._fetch(1) if empty is None else self._page_after(empty, 1) or empty)
+        return _Pass(pages, first_page=1 if pages[0].items else None)
 
     def _page_zero(self) -> Page | None:
         """Return None if the service has no page 0."""

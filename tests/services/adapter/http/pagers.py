@@ -22,8 +22,12 @@ STYLES = {
     "offset": ("offset", "empty"),
     "offset with 404": ("offset", 404),
     "rounded offset": ("rounded", "empty"),
+    "scim": ("first", "empty"),
+    "offset from 1": (400, "empty"),
 }
 """What the position 0 means, and what comes beyond the end."""
+
+OFFSETS_FROM_ONE = ("scim", "offset from 1")
 
 
 @dataclass
@@ -45,7 +49,8 @@ class Pager:
 
     @property
     def request(self):
-        placeholder = "{offset}" if STYLES[self.style][0] in ("offset", "rounded") else "{page}"
+        takes_offset = STYLES[self.style][0] in ("offset", "rounded") or self.style in OFFSETS_FROM_ONE
+        placeholder = "{offset}" if takes_offset else "{page}"
         keys = {
             "path": {"path": f"/notes?at={placeholder}&size=50"},
             "body": {"method": "POST", "body": {"at": placeholder}},
@@ -59,7 +64,8 @@ class Pager:
         at_zero, beyond_end = STYLES[self.style]
         last_start = max(len(self.rows) - 1, 0) // self.size * self.size
         starts = {"zero": position * self.size, "offset": position, "rounded": position - position % self.size}
-        start = starts.get(at_zero, (position - 1) * self.size)
+        step = 1 if self.style in OFFSETS_FROM_ONE else self.size
+        start = starts.get(at_zero, (position - 1) * step)
         if start < 0 or start >= max(len(self.rows), 1):
             habit = at_zero if start < 0 else beyond_end
             if habit not in ("first", "last"):

@@ -69,7 +69,10 @@ def test_any_adapter_lists_each_row_once_after_the_preflight_of_one(start, style
             assert ours(send(new_adapter())["values"]) == ours(pager.values), pager
 
 
-@pytest.mark.parametrize(("style", "first"), [("spring", 0), ("gitea", 1), ("get_page", 1), ("negative SQL offset", 1)])
+@pytest.mark.parametrize(
+    ("style", "first"),
+    [("spring", 0), ("gitea", 1), ("get_page", 1), ("negative SQL offset", 1), ("rounded offset", 0), ("scim", 1)],
+)
 def test_a_restarted_adapter_begins_at_the_proven_page(server, start, second_pages, style, first):
     new_adapter = start(Pager(style, new_rows(7)))
     preflight(new_adapter())
@@ -78,7 +81,7 @@ def test_a_restarted_adapter_begins_at_the_proven_page(server, start, second_pag
     assert (min(server.requests), bool(second_pages)) == (first, True)
 
 
-@pytest.mark.parametrize("style", ["spring", "rest framework", "gitea", "get_page", "offset"])
+@pytest.mark.parametrize("style", ["spring", "rest framework", "gitea", "get_page", "offset", "scim"])
 def test_a_bug_at_the_edges_of_pages_reaches_the_checks(start, second_pages, style):
     for bug, shows in (("skips", lambda counts: counts[103] == 0), ("repeats", lambda counts: counts[102] == 2)):
         pager = Pager(style, new_rows(11), bug=bug)
