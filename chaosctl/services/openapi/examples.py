@@ -3,9 +3,9 @@
 import math
 import re
 from functools import lru_cache
-from typing import Annotated, NamedTuple
+from typing import NamedTuple
 
-from pydantic import StringConstraints, TypeAdapter, ValidationError
+from pydantic_core import SchemaError, SchemaValidator, core_schema
 
 from chaosctl.runner.workloads.records import FIRST_VALUE
 from chaosctl.services.experiment.marks import gap
@@ -83,21 +83,15 @@ def accepts(schema: Schema, text: str) -> bool:
     if not schema.limit("minLength", 0) <= len(text) <= schema.limit("maxLength", math.inf):
         return False
     validator = _validator_of(schema.text("pattern"))
-    if validator is None:
-        return False
-    try:
-        validator.validate_python(text)
-    except ValidationError:
-        return False
-    return True
+    return validator is not None and validator.isinstance_python(text)
 
 
 @lru_cache(maxsize=256)
-def _validator_of(pattern: str) -> TypeAdapter[str] | None:
+def _validator_of(pattern: str) -> SchemaValidator | None:
     """Return None for a pattern that looks ahead. Unlike `re`, pydantic's engine matches in linear time."""
     try:
-        return TypeAdapter(Annotated[str, StringConstraints(pattern=pattern)])
-    except Exception:
+        return SchemaValidator(core_schema.str_schema(pattern=pattern))
+    except SchemaError:
         return None
 
 

@@ -55,7 +55,10 @@ class Resource:
             is_text = not sent or self.create.body.fields[sent].type != "integer"
             return Key("", sent, is_text, f"Clients choose the `{wanted}`, so the service must accept any digits.")
         if path := self._field_named(names, self.create.result):
-            is_id = last_word(path[-1]) in ID_WORDS and self._fits_path(path, wanted)
+            if not self._fits_path(path, wanted):
+                path = self._field_named(("uuid", "guid", "uid"), self.create.result) or path
+                return self._key_at(path, f"`{path[-1]}` may not be the one path segment that {self.read} takes.")
+            is_id = last_word(path[-1]) in ID_WORDS
             doubt = f"`{path[-1]}` is taken as the ID in {self.read}. It must be one path segment, and never change."
             return self._key_at(path, "" if is_id else doubt)
         if self.create.returns_header("Location"):

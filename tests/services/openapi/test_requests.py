@@ -169,6 +169,13 @@ def test_a_post_to_the_path_of_the_record_is_the_create_and_its_put_the_update()
     assert operations["create"]["post"] == operations["update"]["put"] == "/notes/{key}"
 
 
+def test_the_id_is_the_field_that_has_the_format_of_the_path():
+    document = notes(result=record(id=INTEGER, uuid=TEXT, text=TEXT))
+    parameter = {"name": "id", "in": "path", "schema": TEXT | {"format": "uuid"}}
+    document["paths"]["/notes/{id}"]["parameters"] = [parameter]
+    assert write_for(document).operations["create"]["extract"] == "uuid"
+
+
 def test_setup_registers_the_user_who_logs_in():
     document = notes(**BEARER)
     account = record(["email", "password"], email=TEXT, password=TEXT)
