@@ -16,7 +16,7 @@ from typing import Any
 import msgspec
 from msgspec.structs import replace
 
-from chaosctl.recording.conflicts import Request, unexplained_conflicts
+from chaosctl.recording.conflicts import RecordRequest, unexplained_conflicts
 from chaosctl.recording.event_types.runner import NotRecovered
 from chaosctl.recording.events import events_of
 from chaosctl.recording.rate_limits import find_crowded_out
@@ -260,7 +260,7 @@ def _with_failed_conflicts(calls: list[Call]) -> list[Call]:
     """Return the calls, with each conflict that no write explains as a plain failure (`conflicts.py`)."""
     if not any(call.invoked.version for call in calls):
         return calls
-    reads = (Request(call.invoked, call.last) for call in calls if call.verb == "read")
-    writes = (Request(call.invoked, call.last) for call in calls if call.verb in ("create", "update", "delete"))
+    reads = (RecordRequest(call.invoked, call.last) for call in calls if call.verb == "read")
+    writes = (RecordRequest(call.invoked, call.last) for call in calls if call.verb in ("create", "update", "delete"))
     failed = {conflict.invoked.index for conflict in unexplained_conflicts(reads, writes)}
     return [call.as_failed() if call.invoked.index in failed else call for call in calls]

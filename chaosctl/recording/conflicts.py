@@ -21,7 +21,7 @@ from chaosctl.support.grouping import grouped
 from chaosctl.support.units import END_OF_TIME
 
 
-class Request(NamedTuple):
+class RecordRequest(NamedTuple):
     """The rows of an operation on one record. Its argument and its result begin with the record and a value."""
 
     invoked: Operation
@@ -37,7 +37,7 @@ class Request(NamedTuple):
         return repr(self.last.value[1])
 
 
-def unexplained_conflicts(reads: Iterable[Request], writes: Iterable[Request]) -> Iterator[Request]:
+def unexplained_conflicts(reads: Iterable[RecordRequest], writes: Iterable[RecordRequest]) -> Iterator[RecordRequest]:
     """Yield the writes that were rejected for a version which nothing can have made outdated."""
     reads_by_record = grouped((read for read in reads if read.last.type == "ok"), lambda read: read.record)
     for name, own_writes in grouped(writes, lambda write: write.record).items():
@@ -51,13 +51,13 @@ def unexplained_conflicts(reads: Iterable[Request], writes: Iterable[Request]) -
 class _Record:
     """The writes of one record that may have taken effect, and what its reads have shown."""
 
-    def __init__(self, reads: Sequence[Request], writes: Sequence[Request]) -> None:
+    def __init__(self, reads: Sequence[RecordRequest], writes: Sequence[RecordRequest]) -> None:
         self._first_read_indexes = {read.value: read.last.index for read in reversed(reads)}
         self._last_read_indexes = {read.value: read.invoked.index for read in reads}
         self._attempts = grouped(writes, lambda write: write.value)
         self._possible = [write for write in writes if write.last.type != "fail" or self._has_taken_effect(write)]
 
-    def explains(self, conflict: Request, base: str) -> bool:
+    def explains(self, conflict: RecordRequest, base: str) -> bool:
         """Return whether the version of the value `base` may have been outdated by the end of this conflict."""
         origins = self._attempts[base]
         since_index = origins[0].invoked.index if origins else BEFORE_FIRST_ROW
@@ -71,11 +71,11 @@ class _Record:
                 return True
         return False
 
-    def _effect_index(self, write: Request) -> int:
+    def _effect_index(self, write: RecordRequest) -> int:
         """Return the row by which a write has taken effect, as its response or the first read of its value shows."""
         if write.last.type == "ok" and not write.last.deferred:
             return write.last.index
         return self._first_read_indexes.get(write.value, END_OF_TIME)
 
-    def _has_taken_effect(self, write: Request) -> bool:
+    def _has_taken_effect(self, write: RecordRequest) -> bool:
         return write.last.type == "ok" or write.value in self._last_read_indexes
