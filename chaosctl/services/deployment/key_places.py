@@ -29,6 +29,10 @@ def with_place(system: ServiceSystem, message: str) -> str | None:
     """Return a message behind the place of its key, or None if it begins with no key of the file."""
     places = _places(system)
     key, _, problem = message.partition(": ")
+    if problem.startswith("login: "):  # The request with that key had to log in first.
+        logins = [each for each in places if each.endswith(".login") and key.startswith(each.removesuffix("login"))]
+        if logins:
+            key, problem = logins[0], problem.removeprefix("login: ")
     request, _, _inner_key = key.rpartition(".")
     if request in places and places.get(key) in (None, places[request]):
         key = request

@@ -13,7 +13,7 @@ We only follow the redirects 307 and 308, and only to the places that `redirects
 import socket
 from base64 import b64encode
 from collections.abc import Callable, Container
-from contextlib import closing
+from contextlib import AbstractContextManager, closing, nullcontext
 from functools import partial
 from http import HTTPStatus
 from urllib.parse import quote, urlsplit
@@ -112,11 +112,14 @@ class HttpSession:
         """Like `send`, with another timeout."""
 
         def attempt(values: PlaceholderValues, login: IssuedLogin | None) -> Response:
-            self._client.close()  # A single-threaded server must be free for another connection.
-            with closing(HttpClient(timeout_s, self._options.ca_file, self._options.tls_name)) as slow_client:
-                return self._send_as(slow_client, request, MAX_REDIRECTS, values, login)
+            with self._slow_client(timeout_s) as client:
+                return self._send_as(client, request, MAX_REDIRECTS, values, login)
 
         return self._with_logins(attempt, request, values)
+
+    def _slow_client(self, timeout_s: float) -> AbstractContextManager[HttpClient]:
+        self._client.close()  # A single-threaded server must be free for another connection.
+        return closing(HttpClient(timeout_s, self._options.ca_file, self._options.tls_name))
 
     def relay(self, request: RelayedRequest, patience_s: float) -> Response:
         """Send a request of a scenario. Logins, cookies and redirects are the scenario's business."""
@@ -226,10 +229,13 @@ class HttpSession:
         request = self._options.login
         assert request is not None, "only a service with that request logs in"
         sent = self._credentials(previous)
+        # The first login is part of the setup. It hashes a password, in a program that has only just started.
+        opening = nullcontext(self._client) if previous else self._slow_client(self._options.setup_timeout)
         try:
-            of_page = self._open_login_page(request, sent.cookies)
-            jar = with_cookies(sent.cookies, of_page)
-            response, of_form = self._send_with(self._client, request, self.values(), jar, MAX_REDIRECTS)
+            with opening as client:
+                of_page = self._open_login_page(client, request, sent.cookies)
+                jar = with_cookies(sent.cookies, of_page)
+                response, of_form = self._send_with(client, request, self.values(), jar, MAX_REDIRECTS)
             received = of_page + of_form
             self._mask_in_errors(received)
             secrets = tokens_in(response) if response.status < HTTPStatus.BAD_REQUEST else []
@@ -248,7 +254,7 @@ class HttpSession:
         cookies = with_cookies(previous.cookies if previous else (), received)
         return IssuedLogin(uuid4().hex, self._node, token, cookies, tuple(secrets))
 
-    def _open_login_page(self, login: RequestTemplate, jar: Jar) -> Jar:
+    def _open_login_page(self, client: HttpClient, login: RequestTemplate, jar: Jar) -> Jar:
         """Return the cookies that a GET of the login's path sets, if the login uses a cookie.
 
         A browser gets its CSRF token with the form, and the token may have ended with the last session. The status
@@ -257,7 +263,7 @@ class HttpSession:
         if login.method == "GET" or not self._cookies_used_by(login):
             return ()
         page = RequestTemplate("GET", login.path)
-        _response, received = self._send_with(self._client, page, self.values(), jar, MAX_REDIRECTS)
+        _response, received = self._send_with(client, page, self.values(), jar, MAX_REDIRECTS)
         return received
 
     def _token_in(self, exchange: Exchange) -> str:
