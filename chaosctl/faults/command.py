@@ -10,7 +10,7 @@ from chaosctl.experiment.placeholders import node_placeholders
 from chaosctl.experiment.toml.positions import KeyPath
 from chaosctl.experiment.validation.scope import Scope
 from chaosctl.experiment.values import Duration
-from chaosctl.faults.control import Control
+from chaosctl.faults.control import CommandPair, Control
 from chaosctl.faults.fault import Fault
 from chaosctl.faults.hit import Hit
 from chaosctl.faults.nodes import Nodes
@@ -27,6 +27,7 @@ class Command(Fault):
     """
 
     program_keys = ("start", "end")
+    runs_commands = True
     is_told_as_event = True
     example = 'start = ["./break.sh"], end = ["./repair.sh"], at = "1s", duration = "1s"'
 
@@ -69,12 +70,12 @@ class Command(Fault):
         record its name in their place.
         """
         control = nodes.control
-        if self.target is None:
-            control.begin_command(occurrence.number, self.start, self.end, self.timeout)
+        pairs = [CommandPair(None, self.start, self.end)] if self.target is None else []
         for node in occurrence.targets:
             assert control.administrator, "only the nodes of services have placeholders"
             start, end = (control.administrator.fill(words, node) for words in (self.start, self.end))
-            control.begin_command(occurrence.number, start, end, self.timeout)
+            pairs.append(CommandPair(node, start, end))
+        control.begin_command(occurrence.number, pairs, self.timeout, occurrence.on_commands)
         occurrence.affected.add(self.start[0])
 
     def undo(self, occurrence: Occurrence, nodes: Nodes) -> None:

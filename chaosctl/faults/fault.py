@@ -39,6 +39,8 @@ class Fault(FaultTable):
     """Whether the fault impairs the target nodes themselves, and not their network. They then need not respond."""
     silences_node: ClassVar[bool] = False
     """Whether it can keep a node from reaching the others, so that they would replace a leader."""
+    runs_commands: ClassVar[bool] = False
+    """Whether `apply` and `undo` only launch programs, whose progress they pass to `Occurrence.on_commands`."""
     may_meet_no_traffic: ClassVar[bool] = False
     """Whether it is acceptable that no message crosses the fault's links.
 

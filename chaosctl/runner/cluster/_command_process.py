@@ -1,54 +1,146 @@
 """The child process of a `command` fault: runs the start command at once, and the end command when stdin closes.
 
-Stdin also closes if chaosctl is killed, so the fault is always undone. Each failure is one line on stdout.
+Stdin also closes if chaosctl is killed, so the fault is undone even then. Each run of a command is one `Report`, as a
+line of JSON on stdout.
 """
 
-import json
 import os
+import select
+import shlex
 import signal
 import subprocess
 import sys
-import tempfile
+import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from typing import IO, Literal
 
-from chaosctl.support.masking import expand, mask_bytes
+import msgspec
+
+from chaosctl.support.masking import expand, mask, mask_bytes
 from chaosctl.support.process_tree import finish_command
 
-MAX_OUTPUT_CHARS = 200
-"""How much of a failed command's output is quoted."""
+MAX_OUTPUT_CHARS = 2_000
+"""How much of the end of a command's output is recorded."""
+
+PIPE_BYTES = 1 << 16
+"""What a pipe holds on Linux. We keep that much output, so that a secret is still whole when we mask it."""
+
+POLL_S = 0.005
+
+RETRY_PAUSE_S = 0.5
+"""The pause after an end command has failed."""
+
+
+class Job(msgspec.Struct):
+    """The commands of a fault for one target."""
+
+    node: str | None
+    start: list[str]
+    end: list[str]
+    timeout_s: float
+    """For each run of a command."""
+    retry_s: float
+    """For how long `end` is tried again, from its first failure."""
+
+    def describe_left_in_force(self) -> str:
+        """Return what the user must know if `end` has never succeeded."""
+        affected = self.node or "The system"
+        return f"{affected} may still be affected by a fault. To undo it, run: {shlex.join(mask(self.end))}"
+
+
+class Report(msgspec.Struct):
+    """One run of a command. The times are those of `time.monotonic_ns`, which all processes share."""
+
+    step: Literal["start", "end"]
+    launched_ns: int
+    returned_ns: int
+    problem: str = ""
+    output: str = ""
+    is_given_up: bool = False
 
 
 def main() -> None:
-    """Run the commands in `sys.argv[1]`, the JSON array [start, end, timeout in seconds]."""
+    """Do the `Job` in `sys.argv[1]`."""
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, _ignore_signal)
-    start, end, timeout_s = json.loads(sys.argv[1])
-    _run(start, timeout_s)
-    sys.stdin.buffer.read()
-    if end:
-        _run(end, timeout_s)
+    job = msgspec.json.decode(sys.argv[1], type=Job)
+    started = _run("start", job.start, job.timeout_s)
+    _send(started, job)
+    if not started.problem:  # A failed start may have done a part of its work, which we undo at once.
+        sys.stdin.buffer.read()
+    if job.end:
+        _undo(job)
 
 
-def _run(command: list[str], timeout_s: float) -> None:
-    """Run a command, kill any processes that it leaves behind, and report a failure."""
-    with tempfile.TemporaryFile() as output:
-        try:
-            process = subprocess.Popen(
-                expand(command), stdin=subprocess.DEVNULL, stdout=output, stderr=output, start_new_session=True
-            )
-        except OSError as error:
-            _report(command, f"cannot start: {error.strerror}")
-            return
-        problem = finish_command(process, timeout_s)
-        if problem:
-            output.seek(0)
-            text = " ".join(mask_bytes(output.read()).decode(errors="replace").split())
-            _report(command, f"{problem}: {text[-MAX_OUTPUT_CHARS:]}" if text else problem)
+def _undo(job: Job) -> None:
+    """Run the end command until it succeeds, or the time for retries is over."""
+    report = _run("end", job.end, job.timeout_s)
+    deadline_s = time.monotonic() + job.retry_s
+    while report.problem and time.monotonic() < deadline_s:
+        _send(report, job)
+        time.sleep(RETRY_PAUSE_S)
+        report = _run("end", job.end, job.timeout_s)
+    report.is_given_up = bool(report.problem)
+    _send(report, job)
 
 
-def _report(command: list[str], problem: str) -> None:
-    with suppress(BrokenPipeError):
-        os.write(1, f'The command "{" ".join(command)}" {problem}\n'.encode())
+def _run(step: Literal["start", "end"], command: list[str], timeout_s: float) -> Report:
+    """Run a command, and kill what it leaves behind in its process group."""
+    launched_ns = time.monotonic_ns()
+    try:
+        process = subprocess.Popen(
+            expand(command),
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            start_new_session=True,
+        )
+    except (OSError, ValueError) as error:  # A word may have a null byte.
+        reason = error.strerror if isinstance(error, OSError) else error
+        return Report(step, launched_ns, time.monotonic_ns(), f"cannot start: {reason}")
+
+    assert process.stdout is not None, "the process was started with a pipe"
+    with process.stdout as pipe, ThreadPoolExecutor(1) as waiter:
+        problem = waiter.submit(finish_command, process, timeout_s)
+        output = b""
+        while not problem.done():
+            output = (output + _read(pipe))[-PIPE_BYTES:]
+        returned_ns = time.monotonic_ns()
+        output += _read(pipe)
+        _drain_for_daemons(pipe)
+    text = mask_bytes(output).decode(errors="replace")[-MAX_OUTPUT_CHARS:]
+    return Report(step, launched_ns, returned_ns, problem.result(), text)
+
+
+def _read(pipe: IO[bytes]) -> bytes:
+    """Return what the pipe has. If that is nothing, take POLL_S."""
+    if not select.select([pipe], [], [], POLL_S)[0]:
+        return b""
+    data = os.read(pipe.fileno(), PIPE_BYTES)
+    if not data:
+        time.sleep(POLL_S)
+    return data
+
+
+def _drain_for_daemons(pipe: IO[bytes]) -> None:
+    """Discard further output, for as long as a process has the pipe open.
+
+    An end command may start a server in a session of its own. Without a reader, its next log line would kill it.
+    """
+    is_closed = select.select([pipe], [], [], 0)[0] and not os.read(pipe.fileno(), 1)
+    if not is_closed:
+        nowhere = subprocess.DEVNULL
+        subprocess.Popen(["/bin/cat"], stdin=pipe, stdout=nowhere, stderr=nowhere, start_new_session=True)
+
+
+def _send(report: Report, job: Job) -> None:
+    try:
+        os.write(1, msgspec.json.encode(report) + b"\n")
+    except BrokenPipeError:  # chaosctl was killed, so only we can tell the user.
+        if report.is_given_up:
+            with suppress(OSError):  # The terminal may be gone too.
+                os.write(2, f"{job.describe_left_in_force()}\n".encode())
 
 
 def _ignore_signal(_number: int, _frame: object) -> None:
