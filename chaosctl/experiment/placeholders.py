@@ -35,6 +35,9 @@ PROPERTY_WORDS = ("data", "name", "number")
 PID = "pid"
 """The process of a node's program. Only the `run` of an action has it."""
 
+HOST = "host"
+"""The host of a node's endpoint. Only a `command` fault has it."""
+
 COOKIE = "cookie"
 """`{cookie:csrftoken}` is the value of a cookie. Only the headers and the body of a request have it."""
 
@@ -106,7 +109,7 @@ def paging_words(template: object) -> list[str]:
 
 def node_placeholders(template: object) -> Iterator[re.Match[str]]:
     """Yield those that can only mean a node or a service, unlike the braces in `awk {print}`."""
-    words = (*ADDRESS_WORDS, *PROPERTY_WORDS, PID)
+    words = (*ADDRESS_WORDS, *PROPERTY_WORDS, PID, HOST)
     return (match for match in placeholders(template) if match["port"] or match["word"] in words)
 
 

@@ -13,9 +13,11 @@ finding about the new version, so it has an event of its own.
 
 from collections.abc import Callable
 from itertools import count
+from urllib.parse import urlsplit
 
 from msgspec.structs import replace
 
+from chaosctl.experiment.placeholders import HOST
 from chaosctl.node.messages import Act
 from chaosctl.recording.event_types.runner import CommandFailed, MigrationFailed, VersionChanged
 from chaosctl.runner.journaling.clock import POLL_NS
@@ -23,6 +25,7 @@ from chaosctl.runner.subjects.deployment import Parts
 from chaosctl.services.adapter.driver import Instructions
 from chaosctl.services.experiment.model import ActionTable, ServiceExperiment
 from chaosctl.services.experiment.release_plan import UNDO_MIGRATION, release_actions
+from chaosctl.support.masking import expand
 from chaosctl.support.text import as_sentence, printable
 from chaosctl.support.units import NS_PER_S, to_ns
 
@@ -46,7 +49,13 @@ class ServiceAdministrator:
         self.has_migration_failed = False
 
     def fill(self, words: list[str], node: str) -> list[str]:
-        return Instructions.read(self._members.data_directory(node)).fill(words, {})
+        hosts = {
+            replica: urlsplit(expand(endpoint)).hostname
+            for name, replicas in self._system.replicas().items()
+            for replica, endpoint in zip(replicas, self._system.services[name].endpoints or (), strict=False)
+        }
+        values = {HOST: hosts[node]} if node in hosts else {}
+        return Instructions.read(self._members.data_directory(node)).fill(words, values)
 
     def is_upgrade(self, action: str, node: str) -> bool:
         table = self._table_of(action, node)

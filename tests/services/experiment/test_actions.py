@@ -115,6 +115,8 @@ ENDPOINTS = ENDPOINTS.replace("{keys}", 'endpoints = ["http://10.0.0.1:80"]\nact
         (service("", command('start = ["curl", "{listen:8080}"]')), "{listen:8080} needs a `target`"),
         (service("", command('start = ["true"], target = "n1"')), "neither command has a placeholder"),
         (service("", command('start = ["kill", "{pid}"], target = "n1"')), "{pid} exists only in the `run`"),
+        (service("", command('start = ["ssh", "{host}"]')), "{host} needs a `target`"),
+        (service("", command('start = ["ssh", "{host}"], target = "n1"')), "for a service with `endpoints`"),
         (command('start = ["curl", "{listen:2379}"], target = "n1"') + ETCD, "private network"),
     ],
 )

@@ -15,7 +15,7 @@ import re
 from collections.abc import Sequence
 from enum import StrEnum
 
-from chaosctl.experiment.placeholders import ADDRESS_WORDS, PID, node_placeholders
+from chaosctl.experiment.placeholders import ADDRESS_WORDS, HOST, PID, node_placeholders
 from chaosctl.experiment.suggestions import join_names, unknown_name_text
 from chaosctl.experiment.targets import Target, target_names
 from chaosctl.experiment.toml.positions import KeyPath, path_text
@@ -115,7 +115,8 @@ def check_command_fault(
             advice = 'Declare an action with `run` or a request, and use kind = "operator".'
             scope.diagnostics.add(path, f"cannot reach {match[0]}, which is in a private network. {advice}")
     if not scope.diagnostics.has_error_at(*path) and not scope.diagnostics.has_error_at("system"):
-        check_placeholders(scope, words, scope.service_placeholders(), path)
+        host = (HOST,) if system.outlives_run else ()
+        check_placeholders(scope, words, (*host, *scope.service_placeholders()), path)
         for service in _targeted(system, target).values():
             _check_ports(scope, words, service, path)
 
