@@ -22,7 +22,9 @@ from chaosctl.faults.wording import Names
 class Command(Fault):
     """Runs a program of yours, such as `docker` or `kubectl`, and another one when the fault ends.
 
-    chaosctl also runs `end` if you stop the run, or if chaosctl itself is killed. No shell is involved.
+    chaosctl also runs `end` if you stop the run, or kill its main process. Nothing can run `end` if all its processes
+    are killed or its machine dies, so prefer a fault that [expires by itself](../game-day.md#what-keeps-it-safe).
+    No shell is involved.
     With a `target` among the nodes of a service, both run once for each of these nodes, with its placeholders.
     """
 
