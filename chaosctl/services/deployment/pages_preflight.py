@@ -21,14 +21,20 @@ WaitFor = Callable[[Invocation, Callable[[Any], bool]], Awaitable[bool]]
 
 async def try_pages(writes: Iterator[Invocation], listing: Invocation, send: Send, wait_for: WaitFor) -> None:
     """Try to fill more than a page, so that wrong paging stops the run now, and right paging is proven."""
+    stored = await store_values(islice(writes, PAGED_COUNT), listing.node, send)
+    if not await wait_for(listing, lambda values: all(value in values for value in stored)):
+        await send(listing, written=stored, has_pages=True)
+
+
+async def store_values(writes: Iterator[Invocation], node: str | None, send: Send) -> list[Any]:
+    """Send writes until one fails, and return the values that they have stored."""
     stored = []
-    for write in islice(writes, PAGED_COUNT):
-        row = await send(replace(write, node=listing.node))
+    for write in writes:
+        row = await send(replace(write, node=node))
         if row.type != "ok":  # The service may limit the rate.
             break
         stored.append(_stored_value(write))
-    if not await wait_for(listing, lambda values: all(value in values for value in stored)):
-        await send(listing, written=stored, has_pages=True)
+    return stored
 
 
 def _stored_value(write: Invocation) -> object:

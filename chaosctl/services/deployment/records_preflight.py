@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 from contextlib import suppress
-from itertools import repeat
+from itertools import islice, repeat
 from typing import cast
 
 import trio
@@ -12,6 +12,7 @@ from chaosctl.recording.record_versions import CONFLICT
 from chaosctl.recording.records import Operation
 from chaosctl.runner.workloads.records import Records
 from chaosctl.runner.workloads.workload import Invocation
+from chaosctl.services.deployment.pages_preflight import PAGED_COUNT, store_values
 from chaosctl.services.deployment.preflight import MAX_PROVOCATIONS, READ_RETRY_S, Misfit, WorkloadPreflight, error_text
 from chaosctl.services.experiment.records import retried_puts
 from chaosctl.support.errors import RunError
@@ -19,6 +20,9 @@ from chaosctl.support.text import as_sentence
 
 MAX_REJECTED_PUTS = 3
 """After so many rejections in a row, we blame the request, and not a proxy that has repeated it."""
+
+FURTHER_CREATES = 10
+"""A list that only drops some records at random, even half of them, misses all of so many once in 1,000 times."""
 
 
 class RecordsPreflight(WorkloadPreflight):
@@ -30,7 +34,7 @@ class RecordsPreflight(WorkloadPreflight):
     update, read, list           the read must find the new value, and the list must not have it in another field
     update with the old version  with `{version}`, the file must understand how the service says "conflict"
     create, delete, read, list   the file must understand how the service says "no such record"
-    many creates, list           with pages, it must have all their values
+    many creates, list           with pages, it must have all their values, and with `next = false`, it must grow
     """
 
     @property
@@ -49,7 +53,59 @@ class RecordsPreflight(WorkloadPreflight):
         if "delete" in self._http_requests:
             await self._try_delete()
         if "list" in self._http_requests:  # Last, because the other steps look for their records on the first page.
-            await self._try_pages(iter(self._records.create, None), self._listing())
+            await self._try_long_list()
+
+    async def _try_long_list(self) -> None:
+        creates = iter(self._records.create, None)
+        if self._http_requests["list"].next is False:
+            await self._try_without_pages(creates)
+        else:
+            await self._try_pages(creates, self._listing())
+
+    async def _try_without_pages(self, creates: Iterator[Invocation]) -> None:
+        """Raise RunError if the list ends at a fixed length. One that lags, or has other gaps, is left to the check."""
+        listing = self._listing()
+        stored = await store_values(islice(creates, PAGED_COUNT), listing.node, self._send)
+        if await self._wait_for(listing, lambda values: all(value in values for value in stored)):
+            return
+        row = await self._send(listing)
+        if row.type != "ok":
+            return
+        lacking = [value for value in stored if value not in row.value]
+        if not (lacking and await self._wait_for_value(lacking[0], lacking[0])):
+            return
+        shown = [value for value in stored if value in row.value]
+        if await self._has_fixed_length(row.value, creates, deletable=shown[:1]):
+            raise RunError(
+                f"{self._table_path}.operations.list: the file says `next = false`, but the list stays at "
+                f"{len(row.value)} records while reads find more: {await self._quote(listing)}. Set `next` to where a "
+                "page names the next one, or write {page} or {offset} in the request. If the list should be whole, "
+                "raise the limit of the service."
+            )
+
+    async def _has_fixed_length(
+        self, listed: list[object], creates: Iterator[Invocation], deletable: list[int]
+    ) -> bool:
+        """Return whether a list does not grow with further records, and a lag cannot explain that.
+
+        A page takes in another record at the same length: a new one, or the one that moves up after a delete. Without
+        that sign of life, the list gets its `recovery_timeout`.
+        """
+        deadline = trio.current_time() + self._recovery_timeout_s
+        listing = self._listing()
+        if len(await store_values(islice(creates, FURTHER_CREATES), listing.node, self._send)) < FURTHER_CREATES:
+            return False
+        if deletable and "delete" in self._http_requests:
+            await self._send(self._follow_up("read", deletable[0]))  # The delete may need its version.
+            await self._send(self._at_last_node(self._records.delete(deletable[0])))
+        while not await self._wait_for(listing, lambda values: len(values) > len(listed)):
+            row = await self._send(listing)
+            if row.type != "ok" or len(row.value) > len(listed):
+                return False
+            has_moved = len(row.value) == len(listed) and any(value not in listed for value in row.value)
+            if has_moved or trio.current_time() > deadline:
+                return True
+        return False
 
     async def _try_list(self, name: int) -> None:
         listing = self._listing()
