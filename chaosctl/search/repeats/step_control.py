@@ -12,6 +12,9 @@ from tempfile import TemporaryDirectory
 
 from msgspec.structs import replace
 
+from chaosctl.analysis.checks.data_types.records import LIST_MATCHES_READS
+from chaosctl.analysis.facts.list_gaps import has_too_short_lists
+from chaosctl.analysis.facts.steps import first_proof
 from chaosctl.analysis.findings.gravity import by_gravity
 from chaosctl.analysis.findings.onset import Onset, onset_of
 from chaosctl.recording.calls import calls_of
@@ -50,7 +53,7 @@ def with_step_control(
             repetition = _repeat(run, _shape_of(onset, run.recording), Path(folder), watch)
             if repetition.interrupted:
                 return replace(run, interrupted=True)
-            results = {name: _result_without_fault(name, repetition) for name in failed}
+            results = {name: _result_without_fault(name, repetition, run.recording) for name in failed}
             control = replace(control, checks=results, requests=len(calls_of(repetition.recording)))
     except RunError as error:
         notify(f"That run could not finish: {error}")
@@ -78,11 +81,21 @@ def _repeat(run: RunResult, shape: StepShape, folder: Path, watch: Watcher | Non
     return run_on_processes(plan, folder, watch, make_driver=lambda deployment, _: deployment.make_control(shape))
 
 
-def _result_without_fault(name: str, repetition: RunResult) -> Verdict:
+def _result_without_fault(name: str, repetition: RunResult, failed: Recording) -> Verdict:
     """Return the result of a check. A failure after the restarts that may follow the final reads does not count."""
     result = repetition.verdict.checks.get(name)
     if result is None:
         return Verdict.UNKNOWN
     if result.result is Verdict.FAIL and not onset_of(result, repetition.recording).needs_no_fault:
         return Verdict.UNKNOWN
+    if result.result is Verdict.PASS and not _could_have_shown(name, repetition.recording, failed):
+        return Verdict.UNKNOWN
     return result.result
+
+
+def _could_have_shown(name: str, control: Recording, failed: Recording) -> bool:
+    """Return False if another violation has ended the control run before its step, or if it had too few records."""
+    proof = first_proof(control)
+    if not control.complete or (proof and proof.number == 0):
+        return False
+    return not (name == LIST_MATCHES_READS and has_too_short_lists(control, failed))

@@ -15,13 +15,17 @@ from random import Random
 
 import trio
 
+from chaosctl.analysis.checks.data_types.records import LIST_MATCHES_READS
+from chaosctl.analysis.facts.list_gaps import gap_before_faults
 from chaosctl.analysis.verdict.proofs import checks_with_proofs, proofs_in
 from chaosctl.recording.event_types.runner import StepJudged
+from chaosctl.recording.recording import Recording
 from chaosctl.runner.prober import PARALLEL_PROBES
 from chaosctl.runner.subjects.deployment import Parts
+from chaosctl.runner.workloads.records import Records
 from chaosctl.runner.workloads.workload import Invocation
 from chaosctl.services.experiment.model import ServiceExperiment
-from chaosctl.support.units import NS_PER_S
+from chaosctl.support.units import NS_PER_MS, NS_PER_S
 
 MAX_OPENING_NS = 10 * NS_PER_S
 """The step without a fault begins no group of requests after this time, because each may wait for its timeout."""
@@ -33,6 +37,10 @@ MAX_TIME_SHARE = 0.1
 Each one reads the whole recording, so without a limit their total time would grow with the square of the run's length.
 The next checkpoint, or the verdict, finds what a skipped one would have found.
 """
+
+FIRST_LIST_PAUSE_NS = 100 * NS_PER_MS
+MAX_LIST_PAUSE_NS = 2 * NS_PER_S
+"""The pauses between the lists that wait for an index double, because each list may have many pages."""
 
 SWITCH_INTERVAL_S = 0.0002
 """While the checks run, the event loop waits this long for Python's global lock after each system call.
@@ -81,13 +89,44 @@ class Checkpoints:
                     self._send(group, self._workload.nodes, to_any_node=True)
                     await self._finish_requests()
                 await self._judge()
-            self._spent_ns += self._clock.now_ns() - start_ns
+                self._spent_ns += self._clock.now_ns() - start_ns
+                if number == 0 and LIST_MATCHES_READS in self._unviolated and not self._violated:
+                    await self._wait_for_whole_list()
             self._journal.event(StepJudged, step=name, number=number, began_ns=began_ns, violated=tuple(self._violated))
         return tuple(self._violated)
 
-    async def _judge(self) -> None:
+    async def _wait_for_whole_list(self) -> None:
+        """Repeat a list that lacks records until it has them, or is overdue. After a fault, nobody could tell which."""
+        gap = gap_before_faults(self._prefix())
+        if gap is None or not isinstance(self._workload, Records):
+            return
+        assert gap.call.node, "it has responded"
+        node = [gap.call.node]
+        records = self._workload
+        self._send([records.read(record.name) for record in gap.lacking], node, to_any_node=False)
+        await self._finish_requests()
+        due_ns = min(gap.due_ns, self._clock.now_ns() + self._timeout_ns)  # A write may never have ended.
+        self._journal.activity.wait_for("the list to catch up", max(0, due_ns - self._clock.now_ns()))
+        pause_ns = FIRST_LIST_PAUSE_NS
+        is_due = False
+        while not is_due:
+            await self._clock.sleep_until(min(self._clock.now_ns() + pause_ns, due_ns))
+            is_due = self._clock.now_ns() >= due_ns
+            self._send([records.list_all()], node, to_any_node=False)
+            await self._finish_requests()
+            gap = gap_before_faults(self._prefix())
+            if gap is None or not gap.reads:  # A record that no read finds is lost, which other checks report.
+                return
+            pause_ns = min(2 * pause_ns, MAX_LIST_PAUSE_NS)
+        await self._judge()
+
+    def _prefix(self) -> Recording:
         prefix = self._journal.recorder.recording(self._describe_run(self._clock.now_ns()))
         prefix.complete = False
+        return prefix
+
+    async def _judge(self) -> None:
+        prefix = self._prefix()
         with _switching_threads_often():
             proofs = await trio.to_thread.run_sync(proofs_in, prefix, self._unviolated, abandon_on_cancel=True)
         for name in proofs:

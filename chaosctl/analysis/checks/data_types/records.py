@@ -6,6 +6,7 @@
 from collections import Counter, defaultdict
 from collections.abc import Iterator
 from enum import Enum
+from itertools import takewhile
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -14,7 +15,12 @@ from chaosctl.analysis.checks.check import Check, Timing
 from chaosctl.analysis.checks.evidence import caller_name, count_text, key_name, operation_evidence, value_text
 from chaosctl.analysis.checks.needs import CompleteRun, Sent
 from chaosctl.analysis.facts.deletes import may_read_stale
-from chaosctl.analysis.facts.list_gaps import first_list_with_gap
+from chaosctl.analysis.facts.list_gaps import (
+    first_list_of_skips,
+    first_list_with_gap,
+    lists_before_final_reads,
+    overdue_gap_before_faults,
+)
 from chaosctl.analysis.facts.pages import ListedItem, Place, may_have_unread_pages, skipped_items
 from chaosctl.analysis.facts.phases import Phases
 from chaosctl.analysis.facts.records import RecordHistory, RecordIndex, id_in, records_of
@@ -253,8 +259,9 @@ class ListMatchesReads(Check):
 
     A second record that a repeated create has made is no error of the list, and fails `at-most-once` instead.
 
-    Only the lists at the end decide, because pages may skip and repeat records while they change. An index may lag, so
-    clients repeat a wrong list for up to `recovery_timeout`.
+    Only lists without load decide, because pages may skip and repeat records while they change. An index may lag, so
+    clients repeat a wrong list for up to `recovery_timeout`. They do that at the end, and before the first fault of a
+    plan. If the list then still lacks a record that a read finds, the check fails, and no fault was needed.
 
     Unless the file has `next = false`, or its `next`, `{page}` or `{offset}` has led to a second page, a list that
     lacks records may be only a first page, and the result is unknown. It still fails if it has at least 7 records in
@@ -265,8 +272,19 @@ class ListMatchesReads(Check):
     rank = Rank.DATA
     timing = Timing.END_OF_RUN
     needs = (Sent("list"), CompleteRun())
+    is_decided_by_prefix = True
+
+    def judge_prefix(self, recording: Recording) -> CheckResult | None:
+        gap = overdue_gap_before_faults(recording)
+        if gap is None:
+            return None
+        mismatches = [_Mismatch(record, _Kind.LACKING, read.result[1]) for record, read in gap.reads.items()]
+        finding = _report_list(_Comparison(gap.call, gap.reads, mismatches))
+        return replace(finding, overdue=None, shown_by_ns=gap.call.ended_ns)
 
     def judge(self, recording: Recording) -> CheckResult:
+        if proof := self.judge_prefix(recording):
+            return proof
         comparisons = _final_comparisons(recording)
         if not any(each.reads for each in comparisons):
             return too_few_final_reads(recording, "No final list could be compared with a final read.")
@@ -466,7 +484,8 @@ def _report_list(comparison: _Comparison) -> CheckResult:
         evidence.append(operation_evidence(read.last, f"{read.node} returned {found} for {name}"))
     else:
         evidence.append(operation_evidence(record.creates[-1].last, f"{record.creates[-1].node} rejected {name}"))
-    why = f"The final list disagrees with the reads in {count_text(len(mismatches), 'record')}: {listing}."
+    which = "The final list" if call.invoked.final else "Before any fault, the list"
+    why = f"{which} disagrees with the reads in {count_text(len(mismatches), 'record')}: {listing}."
     finding = violated(why, *evidence, operation_evidence(call.last, listing), wrong=len(mismatches))
     finding = finding.with_damage(*damages)
     if not _may_be_late(comparison):
@@ -478,14 +497,29 @@ def _report_list(comparison: _Comparison) -> CheckResult:
 def _wrong_since_ns(recording: Recording, final: _Comparison) -> int | None:
     """Return when the list of a checkpoint first had an error that has lasted, or None if only the final one has."""
     lacking = {each.record for each in final.mismatches if each.kind is _Kind.LACKING}
-    gap = first_list_with_gap(recording, lacking) if lacking else None
-    lists = [call for call in (gap, _first_list_with_wrong_value(recording, final)) if call]
-    return min((call.ended_ns for call in lists), default=None)
+    lists = [_first_list_with_wrong_value(recording, final)]
+    if lacking:
+        lists += [first_list_with_gap(recording, lacking), first_list_of_skips(recording)]
+    if not _may_be_late(final):
+        lists.append(_first_list_of_repeats(recording))
+    return min((call.ended_ns for call in lists if call), default=None)
+
+
+def _first_list_of_repeats(recording: Recording) -> Call | None:
+    """Return the list since which each one has had some record twice. At the edge of a page, that record changes."""
+    owner_of = records_of(recording).owner_of
+
+    def has_repeat(call: Call) -> bool:
+        listed = grouped(call.result, owner_of)
+        return any(record and len(values) > 1 and len(record.creates) == 1 for record, values in listed.items())
+
+    repeating = list(takewhile(has_repeat, reversed(lists_before_final_reads(recording))))
+    return repeating[-1] if repeating else None
 
 
 def _first_list_with_wrong_value(recording: Recording, final: _Comparison) -> Call | None:
     owner_of = records_of(recording).owner_of
-    lists = [call for call in successful_calls(recording, "list") if not call.invoked.final]
+    lists = lists_before_final_reads(recording)
     final_values = grouped(final.call.result, owner_of)
     wrong = [each.record for each in final.mismatches if each.kind is not _Kind.LACKING]
     first = None
