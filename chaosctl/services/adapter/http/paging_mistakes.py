@@ -47,7 +47,8 @@ def _check_values(placeholder: str, listing: Listing, expected: Expectation) -> 
         return
     if len(pages) == 1 and pages[0].items:  # Older rows may fill the only page that we get.
         raise RequestMismatch(str(mismatches[0]), hint=f" {_ignored_text(placeholder)} Or correct `extract`.")
-    raise RequestMismatch(str(mismatches[0]), hint=" No page has it, so correct the path or `extract`.")
+    advice = "Correct the path or `extract`. If they are right, the service is at fault, and may skip its first rows."
+    raise RequestMismatch(str(mismatches[0]), hint=f" No page has it. {advice}")
 
 
 def _ignored_text(placeholder: str) -> str:
