@@ -124,6 +124,7 @@ def _heading(api: Api, plan: ResourcePlan, others: list[str]) -> Iterator[str]:
             [f"Fields may be missing, because these references were not followed: {_listed(unresolved)}"]
         )
     yield f"name = {toml_text(plan.resource.name.replace('_', '-')[:40].strip('-'))}"
+    yield 'plan = "quick"  # A few faults, in about half a minute. Without this line, you get the longer default plan.'
 
 
 def _databases(databases: Databases) -> Iterator[str]:
