@@ -25,6 +25,12 @@ def locating_errors(system: ServiceSystem) -> Iterator[None]:
         raise
 
 
+def located_refusal(system: ServiceSystem, why: str) -> str | None:
+    """Return why a node refuses to run, or None if that names no key. A key from `--set` has no place."""
+    tables = tuple(f"{'.'.join(system.path_of(name))}." for name in system.services)
+    return with_place(system, why) or (why if why.startswith(tables) else None)
+
+
 def with_place(system: ServiceSystem, message: str) -> str | None:
     """Return a message behind the place of its key, or None if it begins with no key of the file."""
     places = _places(system)

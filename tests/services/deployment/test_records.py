@@ -81,6 +81,24 @@ def test_a_set_with_pages_loses_nothing(on_processes):
     assert ends_as(run.finished.verdict, "pass"), run.why
 
 
+@pytest.mark.conformance
+@pytest.mark.parametrize(("words", "result"), [("pages skips", "fail"), ("pages lags", "pass")])
+def test_a_plan_ends_before_its_faults_only_if_the_list_stays_wrong(on_processes, monkeypatch, words, result):
+    monkeypatch.setattr(preflight, "READ_RETRY_S", 0.3)
+    table = experiment(words, BY_OFFSET).partition("workload = ")[2]
+    run = on_processes(f'name = "records"\nplan = "quick"\nrecovery_timeout = "6s"\nworkload = {table}')
+    assert run.finished.verdict.checks["list-matches-reads"].result == result
+    assert bool(run.finished.recording.faults) == (result == "pass")
+
+
+@pytest.mark.conformance
+def test_a_worker_without_operations_runs_beside_a_service_with_records(on_processes):
+    worker = json.dumps([sys.executable, "-m", "http.server", "--bind", "127.0.0.1", "{port:81}"])
+    text = experiment("", paged("next = false"), faults=CRASH.replace("n1", "api")).replace("system.nodes = 1", "")
+    text = text.replace("system.service", "system.services.api") + f"[system.services.worker]\nstart = {worker}\n"
+    assert on_processes(text).finished.verdict.checks["list-matches-reads"].result == "pass"
+
+
 STORE = {
     "write": 'post = "/notes/{key}", body = { text = "{value}" }',
     "read": SOFT["read"],
