@@ -148,6 +148,15 @@ def known_until_ns(recording: Recording, term: LeaderTerm) -> int:
     return until_ns
 
 
+def silent_since_ns(recording: Recording, term: LeaderTerm, time_ns: int) -> int | None:
+    """Return when a poll of a leader failed, if it answered none after it that was sent by `time_ns`."""
+    silent_ns = None
+    for row in node_events(recording, LEADER_SILENT, LEADER_CONFIRMED):
+        if row.node == term.node and term.start_ns <= row.time and row.time - _within_ns(row) <= time_ns:
+            silent_ns = row.time if row.event == LEADER_SILENT else None
+    return silent_ns
+
+
 def polling_precision_ns(recording: Recording) -> int:
     """Return the maximum delay in observing the start of a term; 0 if the nodes reported it themselves."""
     return max(polling_delays_ns(recording).values(), default=0)

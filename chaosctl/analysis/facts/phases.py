@@ -13,18 +13,19 @@ and every other side is a minority.
 
 from bisect import bisect_left, bisect_right
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from itertools import chain, pairwise
 from operator import attrgetter, itemgetter
 from typing import Final, Literal
 
 import msgspec
 
+from chaosctl.analysis.facts.fault_commands import NO_COMMANDS, FaultCommands, commands_by_occurrence
 from chaosctl.analysis.facts.quorums import quorum_at
 from chaosctl.faults.row import FaultRow
 from chaosctl.recording.events import last_event_ns
 from chaosctl.recording.recording import Recording
-from chaosctl.recording.spans import Span, merge_spans
+from chaosctl.recording.spans import Span, clip_span, merge_spans, overlapping_spans, subtract_spans
 from chaosctl.support.grouping import grouped
 from chaosctl.support.units import END_OF_TIME
 
@@ -51,6 +52,12 @@ class FaultPeriod(msgspec.Struct, frozen=True):
     """How many messages or nodes it has affected; 0 if its end was not recorded."""
     killed_ns: int = END_OF_TIME
     """For a stall: when its node crashed, if that happened before it was over."""
+    commands: FaultCommands = NO_COMMANDS
+
+    @property
+    def certain_span(self) -> Span:
+        """When it was certainly in force. That is the whole period, except while its own commands ran."""
+        return self.commands.certain_part((self.start_ns, self.end_ns))
 
     @property
     def was_killed(self) -> bool:
@@ -102,6 +109,8 @@ class Phases(msgspec.Struct, frozen=True):
     faults_by_scheduled_ns: dict[int, list[FaultPeriod]]
     fault_spans: tuple[Span, ...]
     """When at least one fault was active, in order. A fault that takes no time has an empty span."""
+    uncertain_spans: tuple[Span, ...]
+    """The parts of `fault_spans` in which no fault was certainly in force, because its commands were running."""
     sides: tuple[Side, ...]
     """The sides of all partitions, in the order of their start."""
     sides_by_node: dict[str, list[Side]]
@@ -122,13 +131,15 @@ class Phases(msgspec.Struct, frozen=True):
         homes = (*recording.info.nodes, *recording.info.regions)
         planned_duration_ns = recording.info.load_end_ns or end_ns
         repairs_ns = [min(fault.end_ns, end_ns) for fault in faults if fault.is_cut_short]
+        fault_spans = merge_spans((fault.start_ns, fault.end_ns) for fault in faults)
         return cls(
             duration_ns=min(planned_duration_ns, end_ns),  # An interrupted run may end earlier.
             end_ns=end_ns,
             repair_ns=min(repairs_ns, default=None),
             faults=tuple(faults),
             faults_by_scheduled_ns=grouped(faults, attrgetter("row.scheduled_ns")),
-            fault_spans=tuple(merge_spans((fault.start_ns, fault.end_ns) for fault in faults)),
+            fault_spans=tuple(fault_spans),
+            uncertain_spans=tuple(_uncertain_spans(fault_spans, faults)),
             sides=tuple(sides),
             sides_by_node={home: [side for side in sides if home in side.homes] for home in homes},
             are_nodes_peers=recording.info.data_type != "application",
@@ -169,6 +180,16 @@ class Phases(msgspec.Struct, frozen=True):
             return BEFORE
         _, fault_end_ns = self.fault_spans[started_count - 1]
         return FAULTS if time_ns < fault_end_ns else AFTER
+
+    def is_uncertain(self, start_ns: int, end_ns: int) -> bool:
+        """Return whether a command ran at the first time, and no fault was certainly in force until the second.
+
+        A success in such a time counts for no phase but "all", because it may or may not have met the fault.
+        """
+        if not self.uncertain_spans or not overlapping_spans(self.uncertain_spans, (start_ns, start_ns + 1)):
+            return False
+        span = start_ns, end_ns + 1
+        return clip_span(span, self.fault_spans) == clip_span(span, self.uncertain_spans)
 
     def spans(self, phase: str) -> list[Span]:
         """Return the times of a phase in order; none if the run has no such phase."""
@@ -237,17 +258,33 @@ def side_label(side: str) -> str:
 
 
 def fault_periods(recording: Recording, end_ns: int) -> list[FaultPeriod]:
-    """Return every fault that was applied, in order. One without a recorded end lasts until `end_ns`."""
+    """Return every fault that was applied, in order. One that was not undone lasts until `end_ns`."""
     healed_ns = {row.occurrence: row.time for row in recording.faults if row.phase == "healed"}
     cut_short = {row.occurrence for row in recording.faults if row.is_cut_short and row.touched}
     touched = {row.occurrence: row.touched for row in recording.faults if row.phase == "healed"}
     periods = []
     for row in recording.faults:
         if row.phase == "applied":
-            until_ns = max(row.time, healed_ns.get(row.occurrence, end_ns))
-            is_cut_short = row.occurrence in cut_short
-            periods.append(FaultPeriod(row, row.time, until_ns, is_cut_short, touched.get(row.occurrence, 0)))
+            commands = commands_by_occurrence(recording).get(row.occurrence, NO_COMMANDS)
+            until_ns = end_ns if commands.failed_ends else healed_ns.get(row.occurrence, end_ns)
+            period = FaultPeriod(
+                row,
+                start_ns=row.time,
+                end_ns=max(row.time, until_ns),
+                is_cut_short=row.occurrence in cut_short,
+                touched=touched.get(row.occurrence, 0),
+                commands=commands,
+            )
+            periods.append(period)
     return _with_kills(periods)
+
+
+def _uncertain_spans(fault_spans: Sequence[Span], faults: Sequence[FaultPeriod]) -> Iterator[Span]:
+    if all(fault.commands is NO_COMMANDS for fault in faults):
+        return
+    certain_spans = merge_spans(fault.certain_span for fault in faults)
+    for span in fault_spans:
+        yield from subtract_spans(span, overlapping_spans(certain_spans, span))
 
 
 def _with_kills(periods: list[FaultPeriod]) -> list[FaultPeriod]:

@@ -11,7 +11,7 @@ The leader of a task queue copies its records to a standby, which is *promoted* 
 lack the newest records, so it asks the workers for theirs, and starts each task again whose state it does not know.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
 from operator import attrgetter
 from typing import NamedTuple
 
@@ -26,7 +26,9 @@ from chaosctl.analysis.facts.leadership import (
 from chaosctl.analysis.facts.phases import FaultPeriod
 from chaosctl.analysis.facts.quorums import quorum_at
 from chaosctl.analysis.metrics.failure_detectors import crash_detections
+from chaosctl.analysis.metrics.fault_onset import onset_of
 from chaosctl.analysis.metrics.metric import (
+    COMMAND_TIME,
     Interval,
     Metric,
     Observed,
@@ -65,7 +67,7 @@ class DetectionTime(Metric):
         detections = crash_detections(observed)
         if detections:  # The nodes are failure detectors.
             return [longest_duration(observed, detections)]
-        return _longest_reaction(observed, list(_leader_detections(observed)))
+        return _longest_reaction(observed, list(_leader_detections(observed)), delays_ns={})
 
 
 class FailoverTime(Metric):
@@ -83,6 +85,7 @@ class FailoverTime(Metric):
     - If some faults have `until = "failover"`, only they count, because others may end before the system reacts.
     - If chaosctl has to poll for the leader, it may see the failover up to `extra.precision_s` seconds late. The
       true value is then in `extra.bounds`, and a threshold between them is `unknown`.
+    - A `command` fault takes effect at some moment while `start` runs, which widens the bounds by `extra.command_s`.
     """
 
     unit = "s"
@@ -92,12 +95,7 @@ class FailoverTime(Metric):
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the longest time; nothing if no fault ended a leader's term."""
-        reactions = _failovers(observed)
-        values = _longest_reaction(observed, reactions)
-        delays_ns = polling_delays_ns(observed.recording)
-        if values and any(delays_ns.values()):
-            proven_ns = [wait.end_ns - delays_ns.get(wait.end_ns, 0) - wait.start_ns for _, wait in reactions]
-            values[0].extra["bounds"] = [max(0, *proven_ns) / NS_PER_S, values[0].value]
+        values = _longest_reaction(observed, _failovers(observed), polling_delays_ns(observed.recording))
         return with_polling_precision(values, observed)
 
 
@@ -317,10 +315,41 @@ def _fault_that_ended_term(observed: Observed, faults: list[FaultPeriod], ended_
     return active_faults[-1] if active_faults else None
 
 
-def _longest_reaction(observed: Observed, reactions: list[_Reaction]) -> list[MeasuredValue]:
-    """Return the longest reaction time, with all reactions in `extra.each`."""
+def _longest_reaction(
+    observed: Observed, reactions: list[_Reaction], delays_ns: Mapping[int, int]
+) -> list[MeasuredValue]:
+    """Return the longest reaction time with its bounds. `delays_ns` says how late each end may have been seen."""
     if not reactions:
         return []
+    from_earliest, from_latest = zip(*(_from_onset(observed, reaction) for reaction in reactions), strict=True)
+    value = _longest_of(observed, from_earliest)
+    at_least_s = _proven_s(from_latest, delays_ns)
+    if command_s := _proven_s(from_earliest, delays_ns) - at_least_s:
+        value.extra[COMMAND_TIME] = command_s
+    if from_earliest != from_latest or any(delays_ns.values()):
+        value.extra["bounds"] = [at_least_s, value.value]
+    return [value]
+
+
+def _from_onset(observed: Observed, reaction: _Reaction) -> tuple[_Reaction, _Reaction]:
+    """Return a reaction as timed from the earliest, and from the latest moment at which its fault took effect."""
+    fault, interval = reaction
+    if interval.start_ns != fault.start_ns:
+        return reaction, reaction
+    earliest_ns, latest_ns = onset_of(fault, observed, interval.end_ns)
+    if interval.is_open:  # Its length is reported as a lower bound.
+        earliest_ns = latest_ns
+    earliest = _Reaction(fault, interval._replace(start_ns=earliest_ns))
+    return earliest, _Reaction(fault, interval._replace(start_ns=latest_ns))
+
+
+def _proven_s(reactions: Sequence[_Reaction], delays_ns: Mapping[int, int]) -> float:
+    proven_ns = [wait.end_ns - delays_ns.get(wait.end_ns, 0) - wait.start_ns for _, wait in reactions]
+    return max(0, *proven_ns) / NS_PER_S
+
+
+def _longest_of(observed: Observed, reactions: Sequence[_Reaction]) -> MeasuredValue:
+    """Return the longest reaction time, with all reactions in `extra.each`."""
     intervals = [reaction.interval for reaction in reactions]
     cut_off = observed.phases.cut_off_by_repair([interval.span for interval in intervals])
     entries = []
@@ -329,4 +358,4 @@ def _longest_reaction(observed: Observed, reactions: list[_Reaction]) -> list[Me
         if interval.is_open or interval.span in cut_off:
             entry["at_least"] = True
         entries.append(entry)
-    return [longest_duration(observed, intervals, each=entries)]
+    return longest_duration(observed, intervals, each=entries)

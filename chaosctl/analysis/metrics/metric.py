@@ -39,6 +39,9 @@ PHASES: tuple[PhaseName, ...] = (ALL, BEFORE, FAULTS, AFTER)
 
 FIRST_REVISION = 1
 
+COMMAND_TIME = "command_s"
+"""The key in `extra` that says by how much the commands of a fault have widened the bounds of a time."""
+
 Direction = Literal["higher", "lower", ""]
 """Which values of a metric are better. It is empty for a count that is neither good nor bad."""
 
@@ -225,7 +228,10 @@ def ratios_by_phase(observed: Observed, observations: list[RatioSample], side: s
     totals = Counter[str]()
     hits = Counter[str]()
     for time_ns, is_hit in observations:
+        counts_in_own_phase = is_hit or not observed.phases.is_uncertain(time_ns, time_ns)
         for phase in observed.phases_of_anomaly(time_ns):
+            if phase != ALL and not counts_in_own_phase:
+                continue
             totals[phase] += 1
             if is_hit:
                 hits[phase] += 1

@@ -6,6 +6,7 @@ from typing import NamedTuple
 from chaosctl.analysis.findings.advice import short_timeouts_gap
 from chaosctl.analysis.findings.busy_machine import describe_disturbance
 from chaosctl.analysis.findings.inconclusive_reason import CoverageGap
+from chaosctl.analysis.findings.leftover_faults import leftover_faults
 from chaosctl.analysis.findings.overload import OVERLOADED
 from chaosctl.analysis.findings.result import CheckResult, Reason, Verdict, in_report_order
 from chaosctl.experiment.model import ExpectTable
@@ -52,7 +53,8 @@ def explain(
     checks, thresholds, gaps, waived = grounds
     ordered_checks = {name: checks[name] for name in in_report_order(checks, expect.violates)}
     reasons = [_reason_from_gap(gap) for gap in gaps]
-    if verdict is Verdict.UNKNOWN:
+    warnings = [fault.text for fault in leftover_faults(recording)]
+    if verdict is Verdict.UNKNOWN and not warnings:
         reasons = _with_overriding_reason(reasons, recording, ordered_checks)
     main = _main_reason(verdict, ordered_checks, thresholds, reasons)
 
@@ -70,7 +72,7 @@ def explain(
         checks=checks,
         waived=dict(waived),
         thresholds=thresholds,
-        why=join_sentences(main.text, remark.text),
+        why=join_sentences(*warnings, main.text, remark.text),
         claim=claim,
         detail=join_sentences(detail, remark.text),
         advice=advice,

@@ -16,10 +16,11 @@ from chaosctl.analysis.facts.chosen_values import (
     was_chosen_before,
 )
 from chaosctl.analysis.facts.node_lifetimes import nodes_down_at
-from chaosctl.analysis.facts.phases import fault_periods
+from chaosctl.analysis.facts.phases import Phases, fault_periods
 from chaosctl.analysis.findings.advice import setting_for_length, setting_for_start
 from chaosctl.analysis.findings.inconclusive_reason import CoverageGap
 from chaosctl.analysis.findings.result import Advice
+from chaosctl.analysis.findings.unseen_faults import is_aimed_at_leader, unseen_faults
 from chaosctl.experiment.fault_table import POWER_CUT
 from chaosctl.faults.fault import Fault
 from chaosctl.faults.link_faults import LinkFault
@@ -30,6 +31,9 @@ from chaosctl.recording.event_types.runner import FileDamaged, NoFileDamaged, No
 from chaosctl.recording.events import events_of, was_emitted
 from chaosctl.recording.recording import Recording, traffic_of
 from chaosctl.support.grouping import grouped
+
+UNSEEN = "unseen"
+"""Begins the cause of the gap of a command that has changed nothing."""
 
 MISSED_CALLS = {
     "slow": (
@@ -89,7 +93,21 @@ def gaps_of_ineffective_faults(recording: Recording) -> Iterator[CoverageGap]:
             yield _missed_start(recording, history)
         elif gap := _missed_effect(recording, history, needs_disk_calls=name in disk_faults):
             yield gap
+    yield from _unseen_at_leader(recording)
     yield from _missing_ballot(recording)
+
+
+def _unseen_at_leader(recording: Recording) -> Iterator[CoverageGap]:
+    """Yield a reason for each command that was aimed at the leader, and changed nothing in any of its occurrences."""
+    unseen = {fault.row.occurrence for fault in unseen_faults(recording)}
+    if not unseen:
+        return
+    for name, faults in grouped(Phases.of(recording).faults, attrgetter("row.name")).items():
+        is_unseen = all(fault.row.occurrence in unseen for fault in faults)
+        if is_unseen and any(is_aimed_at_leader(fault, recording) for fault in faults):
+            why = f'Fault "{name}" was aimed at the leader, but nothing that chaosctl observes changed.'
+            advice = Advice("Check the output of its `start` in `chaosctl report --all`, or let it last longer.")
+            yield CoverageGap(f"{UNSEEN}/{name}", why, advice, depends_on_timing=False)
 
 
 def _missing_ballot(recording: Recording) -> Iterator[CoverageGap]:

@@ -3,6 +3,8 @@
 The upper bound of an outage is a gap between successes (`metrics/gaps.py`). Four things widen it, and a higher rate
 cures only the last two: slow responses, a pause of the load, a rare kind of operation, and too few requests. If no
 rate that the system can carry would do, there is no advice: another limit would answer another question.
+
+The polls for the leader and the commands of a fault widen bounds too, whatever the load is.
 """
 
 from collections.abc import Sequence
@@ -13,6 +15,7 @@ from chaosctl.analysis.findings.overload import LOAD_SHARE, has_contention, unlo
 from chaosctl.analysis.findings.result import Advice
 from chaosctl.analysis.metrics.demand import Demand, demand_of
 from chaosctl.analysis.metrics.downtime import recoveries_of
+from chaosctl.analysis.metrics.metric import COMMAND_TIME
 from chaosctl.analysis.metrics.outage_estimate import OutageEstimate, widest_gap
 from chaosctl.analysis.metrics.outages import outages_of, write_gaps_of
 from chaosctl.analysis.metrics.streaks import pause_within
@@ -45,6 +48,12 @@ def explain_wide_bounds(threshold: Threshold, measured: MeasuredValue, recording
     low_s, high_s = measured.bounds
     at_least, at_most = bounds_in_hundredths(low_s, high_s)
     lasted = f"the {threshold.metric} was {at_least}–{at_most} s"
+    if measured.extra.get(COMMAND_TIME, 0) > (high_s - low_s) / 2:  # It makes up most of the doubt.
+        why = f"A fault's command may have taken effect at any moment while it ran, so {lasted}."
+        return WideBounds(why, Advice("Use a command that acts at once, and returns when it has."))
+    if "precision_s" in measured.extra:
+        why = f"chaosctl polls for the leader, so it knows only that this took {low_s:.3g} to {high_s:.3g} s."
+        return WideBounds(why)
     if not measured.value and threshold.metric == "downtime":
         lasted = f"an outage of up to {at_most} s could have gone unnoticed"
 

@@ -25,6 +25,7 @@ from chaosctl.reports.details.anomalies import failed_checks
 from chaosctl.reports.details.failed_requests import reasons_by_phase
 from chaosctl.reports.details.tables import unit_of
 from chaosctl.reports.screen.of_run import screen_of
+from chaosctl.reports.wording.formatting import join_nonempty
 from chaosctl.reports.wording.threshold_text import threshold_text
 from chaosctl.support.text import printable
 
@@ -145,7 +146,7 @@ def summary_json(run: StoredRun) -> dict[str, Any]:
         seed=run.metadata.get("seed"),
         verdict=verdict.verdict.value if run.verdict else "error",
         as_expected=screen.headline.result is Verdict.PASS,
-        answer=printable(screen.answer, MAX_TEXT_CHARS),
+        answer=join_nonempty(" ", screen.alert_text, printable(screen.answer, MAX_TEXT_CHARS)),
         why=printable(verdict.why or " ".join(run.recording.notes), MAX_TEXT_CHARS),
         gate=[GateCondition(*line) for line in screen.gate[:MAX_LINES]],
         notes=[printable(f"{label}: {text}", MAX_TEXT_CHARS) for label, text in screen.main_notes[:MAX_LINES]],

@@ -27,6 +27,8 @@ def run_annotations(run: StoredRun, file: str, experiment_toml: str) -> Iterator
     """
     screen = screen_of(run)
     result, label, name, _subject = screen.headline
+    if screen.alerts:
+        yield f"::error title=chaosctl::{_escape_data(screen.alert_text)}"
     if run.verdict is None or result is Verdict.PASS:
         return
     if run.recording.is_interrupted and result is Verdict.UNKNOWN:  # No line of the file is to blame.

@@ -31,6 +31,7 @@ from chaosctl.reports.screen.layout import screen_text
 from chaosctl.reports.screen.of_run import screen_of
 from chaosctl.reports.searches.search_result import read_search_result
 from chaosctl.reports.searches.sweep_screen import threshold_line
+from chaosctl.reports.wording.formatting import join_nonempty
 from chaosctl.support.text import printable
 from chaosctl.support.units import NS_PER_S
 
@@ -102,7 +103,8 @@ def _add_verdict_case(suite: Element, screen: Screen, result: Verdict | None, de
         outcome = SubElement(case, "system-out")
     else:
         tag = "failure" if result is Verdict.FAIL else "error"
-        outcome = SubElement(case, tag, message=f"{screen.headline.label}: {screen.answer}", type="verdict")
+        message = join_nonempty(" ", screen.alert_text, f"{screen.headline.label}: {screen.answer}")
+        outcome = SubElement(case, tag, message=message, type="verdict")
     outcome.text = "\n".join([screen_text(screen, is_whole=True), "", *details])
 
 

@@ -64,7 +64,9 @@ def screen_markdown(screen: Screen, first_block: str = "") -> str:
     result, label, name, subject = screen.headline
     heading = f"## {UNICODE.verdicts.get(result or '', '!')} {escape(label)}: {escape(name)}"
     _headline, _, other_blocks = screen_text(screen, is_whole=True).partition("\n\n")
-    blocks = [heading, escape(", ".join(subject)), f"**{escape(screen.answer)}**" if screen.answer else "", first_block]
+    blocks = [f"**{escape(text)}**\n\n{code_block(command)}" for text, command in screen.alerts]
+    answer = f"**{escape(screen.answer)}**" if screen.answer else ""
+    blocks += [heading, escape(", ".join(subject)), answer, first_block]
     if screen.matrix:
         notes = [f"- {escape(label)}: {escape(text)}" for label, text in [*screen.main_notes, *screen.commands]]
         blocks += [_matrix_table(screen.matrix), "\n".join(notes)]

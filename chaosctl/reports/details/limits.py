@@ -29,6 +29,7 @@ from chaosctl.analysis.findings.advice import error_text
 from chaosctl.analysis.metrics.vulnerable_step import CAUGHT_NONE, missed_step
 from chaosctl.analysis.verdict.checking import skipped_checks
 from chaosctl.experiment.fault_table import POWER_CUT
+from chaosctl.faults.command import Command
 from chaosctl.faults.link_faults import Delay
 from chaosctl.faults.node_faults import Crash, Disk, Pause
 from chaosctl.faults.partition import Partition
@@ -77,7 +78,8 @@ def largest_gaps(recording: Recording) -> list[str]:
     info = recording.info
     if info.subject_kind != "service" or has_ended_trial(recording):  # A file of trials cannot have such faults.
         return []
-    gaps = _missing_kinds(recording)
+    has_command = any(isinstance(row.fault, Command) for row in recording.faults)  # It may have been of any kind.
+    gaps = [] if has_command else _missing_kinds(recording)
     has_several_nodes = len(set(info.nodes) - set(info.service.server_nodes)) > 1
     if has_several_nodes and not _has_failed_over(recording):
         gaps.append("failover")

@@ -26,6 +26,7 @@ from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.facts.visibility import visibility_of
 from chaosctl.analysis.metrics import position_in_reports
 from chaosctl.analysis.metrics.demand import Result, demand_of
+from chaosctl.faults.command import Command
 from chaosctl.recording.files.measurements import REGION_PREFIX, MeasuredValue, RunMetrics
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.files.verdict_document import ThresholdResult
@@ -70,7 +71,10 @@ def about_lines(run: StoredRun) -> list[str]:
         settings.append(f"commit {commit}")
     if float(metadata.get("slowdown") or 1) > 1:
         settings.append(f"{metadata['slowdown']:g} times slower than real time")
-    if mechanism := {"streams": "a TCP proxy", "packets": "packet filters"}.get(str(metadata.get("mechanism"))):
+    mechanism = {"streams": "a TCP proxy", "packets": "packet filters"}.get(str(metadata.get("mechanism")))
+    if {type(row.fault) for row in run.recording.faults} == {Command}:
+        mechanism = "your commands"
+    if mechanism:
         settings.append(f"faults through {mechanism}")
     # A counterexample of `verify` has not the faults of its file, and no seed reproduces it.
     texts = [] if info.setup.is_counterexample else [first_paragraph(run.experiment.description), ", ".join(settings)]

@@ -91,7 +91,7 @@ def tracks_of(run: StoredRun, fault_timeline: FaultTimeline | None, scale: Scale
 def _fault_tracks(run: StoredRun, fault_timeline: FaultTimeline | None, scale: Scale) -> Iterator[Track]:
     """Yield a track for each kind of fault, or a single one for the steps of a plan."""
     recording = run.recording
-    faults = Phases.of(recording).faults
+    faults = [fault for fault in Phases.of(recording).faults if not fault.commands.has_only_failed_starts]
     # A mark would say nothing if there is no other fault to tell it from.
     blamed = blame_of(run).causes if len(faults) > 1 else ()
     drawn = [fault for number, fault in enumerate(faults) if number < MAX_FAULTS or fault in blamed]

@@ -46,6 +46,7 @@ def with_baseline(screen: Screen, run: StoredRun) -> Screen:
     if comparison.has_run_error:
         headline = headline._replace(result=None, label="RUN ERROR")
     return Screen(  # It has no strip and no table, because this one run could seem to contradict the medians.
+        alerts=screen.alerts,
         headline=headline,
         answer=printable(_answer(comparison)),
         gate=[*gate, *own_gate],

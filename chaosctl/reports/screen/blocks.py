@@ -18,8 +18,15 @@ LOGGED = "Logged"
 PER_YEAR = "per year"
 
 
+class Alert(NamedTuple):
+    """What a person must do at once. It stands above the headline, and is never cut."""
+
+    text: str
+    command: str
+
+
 class Headline(NamedTuple):
-    """The first line."""
+    """The first line, unless there is an `Alert`."""
 
     result: Verdict | None
     """Selects the sign and the colour. It follows the exit code, so an expected failure has PASS. None is an error."""
@@ -163,6 +170,7 @@ class NextCommand(NamedTuple):
 class Screen:
     """The result of a command. A block without data is left out."""
 
+    alerts: Sequence[Alert] = ()
     headline: Headline
     answer: str
     """At most two sentences: what happened to the data, and then to the clients."""
@@ -177,6 +185,11 @@ class Screen:
     commands: Sequence[NextCommand] = ()
     tells_origin: bool = False
     """Whether the answer also says where a failure first showed, for which it gets one more line."""
+
+    @property
+    def alert_text(self) -> str:
+        """The alerts on one line, for a format that has no blocks. It is empty without any."""
+        return " ".join(f"{text} `{command}`." for text, command in self.alerts)
 
     @property
     def main_notes(self) -> list[NoteLine]:

@@ -15,6 +15,7 @@ from chaosctl.recording.files.verdict_document import Verdict
 from chaosctl.reports.screen.blocks import (
     LOGGED,
     STRIP_CELLS,
+    Alert,
     GateLine,
     Headline,
     Matrix,
@@ -76,7 +77,7 @@ def screen_lines(screen: Screen, symbols: Symbols, *, is_whole: bool = False) ->
     own_rows = ANSWER_LINES + 1 if screen.tells_origin else ANSWER_LINES
     answer = _answer_lines(screen.answer, symbols, own_rows, limit=max(own_rows, free_rows))
     steps = _step_lines(screen.steps, symbols, free_rows - len(answer))
-    lines = [headline_text(screen.headline, symbols), *answer]
+    lines = [*alert_lines(screen.alerts), headline_text(screen.headline, symbols), *answer]
     spare_rows = free_rows - len(answer) - (len(steps) - len(screen.steps))
     for number, block in enumerate(filter(None, [*blocks, steps, last_lines])):
         if number < spare_rows:
@@ -92,6 +93,13 @@ def has_room_for(screen: Screen) -> bool:
     lines = [line.plain for line in screen_lines(screen, UNICODE)]
     has_all_gaps = lines.count("") == sum(map(bool, blocks))
     return has_all_gaps and all(text_width(label) <= MAX_NAME_WIDTH for label in labels)
+
+
+def alert_lines(alerts: Sequence[Alert]) -> Iterator[Text]:
+    """Yield each alert, and below it its command on one line, so that it can be copied."""
+    for text, command in alerts:
+        yield Text(f"! {text}", STYLES[None])
+        yield Text(INDENT + command, "bold")
 
 
 def headline_text(headline: Headline, symbols: Symbols) -> Text:

@@ -17,6 +17,7 @@ from chaosctl.analysis.facts.phases import Phases
 from chaosctl.analysis.findings.gravity import Gravity, gravity_of
 from chaosctl.analysis.metrics.demand import demand_of
 from chaosctl.analysis.metrics.outages import outages_of
+from chaosctl.analysis.verdict.fault_effects import UNSEEN
 from chaosctl.experiment.suggestions import join_names
 from chaosctl.recording.event_types.runner import FaultLengthened, PowerNotCut, QuickPlan, RateChosen, ScenarioLearned
 from chaosctl.recording.events import events_of
@@ -30,6 +31,7 @@ from chaosctl.reports.details.failed_requests import (
     failures_at_startup,
     failures_without_fault,
 )
+from chaosctl.reports.details.fault_commands import missing_effect, retried_ends
 from chaosctl.reports.details.limits import (
     MAX_NOTE_CHARS,
     circumstances,
@@ -70,6 +72,8 @@ def notes_of(run: StoredRun) -> list[NoteLine]:
     adapted = _labelled("Adapted", _adaptations(recording))
     notes = [
         *_labelled("Versions", [_revisions(run)]),
+        *_labelled("Trouble", retried_ends(recording)),
+        *_labelled("Effect", [_missing_effect(run, verdict)]),
         *_labelled(LOGGED, [logged_error(run)]),
         *_labelled("Advice", [advice_on_fields(verdict)]),
         *why_notes(run),
@@ -92,6 +96,13 @@ def notes_of(run: StoredRun) -> list[NoteLine]:
 
 def _labelled(label: str, texts: Iterable[str]) -> list[NoteLine]:
     return [NoteLine(label, printable(text, MAX_NOTE_CHARS)) for text in texts if text]
+
+
+def _missing_effect(run: StoredRun, verdict: VerdictDocument) -> str:
+    """Return during which commands nothing changed, unless the answer says so, or a failed check denies it."""
+    if failed_checks(run) or verdict.cause.startswith(f"{UNSEEN}/"):
+        return ""
+    return missing_effect(run.recording)
 
 
 def _revisions(run: StoredRun) -> str:

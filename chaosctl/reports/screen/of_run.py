@@ -1,12 +1,13 @@
 """The screen of one run. Each block has its own module, and this one puts them together."""
 
+from chaosctl.analysis.findings.leftover_faults import leftover_faults
 from chaosctl.experiment.values import toml_text
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.files.verdict_document import Verdict
 from chaosctl.reports.details.anomalies import failed_checks
 from chaosctl.reports.screen.answer import answer_of, has_tested_nothing
 from chaosctl.reports.screen.baseline import with_baseline
-from chaosctl.reports.screen.blocks import Headline, Screen
+from chaosctl.reports.screen.blocks import Alert, Headline, Screen
 from chaosctl.reports.screen.commands import commands_of
 from chaosctl.reports.screen.gate import gate_of
 from chaosctl.reports.screen.notes import notes_of
@@ -31,6 +32,7 @@ def _build_screen(run: StoredRun) -> Screen:
     stage_table = stage_table_of(run)  # It tells the course of a release, so it needs no strip.
     has_phases = has_numbers(run) and stage_table is None
     return Screen(
+        alerts=[Alert(fault.warning, fault.command) for fault in leftover_faults(run.recording)],
         headline=headline_of(run),
         answer=answer_of(run),
         tells_origin=bool(origin_clauses(run)),

@@ -47,7 +47,7 @@ def strip_of(run: StoredRun) -> Strip | None:
 
 def fault_rows(recording: Recording, end_ns: int) -> list[StripRow]:
     """Return a row for each fault. If those are too many, return one for each kind, or else one for all."""
-    faults = Phases.of(recording).faults
+    faults = [fault for fault in Phases.of(recording).faults if not fault.commands.has_only_failed_starts]
     if has_many_faults(recording):
         all_spans = [(fault.start_ns, fault.release_ns) for fault in faults]
         return [StripRow("fault", "all faults", _marks(all_spans, end_ns))]

@@ -5,7 +5,7 @@
     sequence                 the diagram, and the expected and the found data
     the checks               the evidence of each incident
     the metrics, and why requests failed
-    logs                     only with `--all`
+    logs and fault commands  only with `--all`
     the commands
 
 After a failed check, the report tells only that incident, and leaves the rest to `--all`. Other modules choose the
@@ -21,7 +21,7 @@ from rich.text import Text
 
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.files.verdict_document import Verdict
-from chaosctl.reports.details import failed_requests, tables
+from chaosctl.reports.details import failed_requests, fault_commands, tables
 from chaosctl.reports.details.anomalies import failed_checks
 from chaosctl.reports.details.evidence import Explanation, explain_checks
 from chaosctl.reports.details.incidents import check_groups
@@ -73,7 +73,7 @@ def print_details(run: StoredRun, console: Console, *, show_all: bool = False) -
     if not is_about_incident:
         sections += [_metrics(run, symbols, console.width, show_all=show_all), _failed_requests(run, width)]
     if show_all:
-        sections.append(_logs(run))
+        sections += [_logs(run), _fault_commands(run)]
     for section in filter(None, sections):
         console.print(Group("", *section), crop=False)
 
@@ -173,6 +173,14 @@ def _logs(run: StoredRun) -> Section:
         command = transcript_command(run)
         section.append(parts.unwrapped_line(f"{left_out} more {plural(left_out, 'line')}: {command}", "dim"))
     return section
+
+
+def _fault_commands(run: StoredRun) -> Section:
+    section: Section = []
+    for time, heading, command, lines in fault_commands.command_outputs(run.recording):
+        section.append(parts.unwrapped_line(f"{time:>10}  {heading}", "bold"))
+        section += [parts.unwrapped_line(f"{'':>10}  {line}") for line in (f"$ {command}", *lines)]
+    return [parts.title(fault_commands.TITLE.lower()), *section] if section else []
 
 
 def _commands(run: StoredRun, screen: Screen, *, show_all: bool) -> list[NextCommand]:

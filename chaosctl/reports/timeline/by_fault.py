@@ -37,7 +37,7 @@ from chaosctl.reports.timeline.steps import (
     step_headings,
     step_row,
 )
-from chaosctl.reports.wording.fault_text import fault_clause
+from chaosctl.reports.wording.fault_text import describe_failed_start, fault_clause
 from chaosctl.reports.wording.formatting import join_nonempty, seconds_text
 from chaosctl.support.text import plural, printable
 
@@ -208,6 +208,10 @@ def _cells(run: StoredRun, group: _FaultGroup, not_tried: Container[str]) -> Ste
         cells = _timed_row(run, group.faults[0], group.until_ns, gave_up=gave_up)
     if all(fault.row.name in not_tried for fault in group.faults):
         return cells._replace(recovery="not tried: no effect")
+    if any(fault.commands.failed_ends for fault in group.faults):
+        return cells._replace(recovery="not undone")
+    if all(fault.commands.has_only_failed_starts for fault in group.faults):
+        return cells._replace(recovery="not tried: `start` failed")
     return cells
 
 
@@ -231,6 +235,8 @@ def _action(recording: Recording, faults: Sequence[FaultPeriod]) -> str:
         clause = fault_clause(fault.row, recording.info.nodes, roles_at(recording, fault.row, fault.start_ns))
         if fault.row.occurrence in ineffective:
             clause += ", which affects nothing"
+        if fault.commands.has_only_failed_starts:
+            clause = describe_failed_start(fault.row)
         clauses.append(clause)
     return "; meanwhile ".join(clauses)
 

@@ -37,6 +37,12 @@ def describe_ineffective(row: FaultRow, all_nodes: Sequence[str]) -> str:
     return f'fault "{row.name}" starts, but affects no message{link}'
 
 
+def describe_failed_start(row: FaultRow) -> str:
+    """Describe a `command` fault whose `start` has failed at all its targets."""
+    for_whom = f" for {name_nodes(row.targets)}" if row.targets else ""
+    return printable(f'the `start` of "{row.name}" fails{for_whom}')
+
+
 def describe_damage(event: FileDamaged) -> str:
     """Return a clause such as "n2's file log is truncated to 120 bytes"."""
     what = {
