@@ -8,6 +8,7 @@ import csv
 import gzip
 import json
 import re
+from contextlib import chdir
 from pathlib import Path
 
 import pytest
@@ -50,17 +51,25 @@ def stored_files():
     return {file: file.read_bytes() for file in files if file.suffix != ".html" and file.name != "index-entry.json"}
 
 
-@pytest.fixture(autouse=True)
-def _in_empty_folder(tmp_path, monkeypatch):
-    monkeypatch.chdir(tmp_path)
+@pytest.fixture(scope="module", params=range(FORMAT_VERSION + 1))
+def unpacked(request, tmp_path_factory):
+    """Return a folder with the results of a format, and their content. Unpacking takes longer than most tests."""
+    folder = tmp_path_factory.mktemp("format")
+    with chdir(folder):
+        unpack(request.param)
+        return folder, stored_files()
 
 
-@pytest.fixture(params=range(FORMAT_VERSION + 1))
-def unchanged_results(request, _in_empty_folder):
-    unpack(request.param)
-    before = stored_files()
+@pytest.fixture
+def unchanged_results(unpacked, monkeypatch):
+    """Work in the shared results. What a test adds is removed, so that the next one finds no page and no cache."""
+    folder, before = unpacked
+    monkeypatch.chdir(folder)
+    paths = set(RESULTS.rglob("*"))
     yield
     assert stored_files() == before
+    for added in set(RESULTS.rglob("*")) - paths:
+        added.unlink()
 
 
 def newest(name):
@@ -80,8 +89,9 @@ def rows_in(log):
 
 @pytest.mark.usefixtures("unchanged_results")
 @pytest.mark.parametrize(("name", "verdict"), RUNS.items())
-@pytest.mark.rows(ci={"name": ["raft", "service", "application"]})
+@pytest.mark.rows(ci={"name": ["raft", "service", "application"], "unpacked": [0, FORMAT_VERSION - 1]})
 def test_a_run_opens_in_each_format(name, verdict):
+    """The oldest format takes every step of the migration. In CI, the tests below open the runs of all formats."""
     run = newest(name)
     label = "FOUND A BUG" if name == "application" else verdict.upper()
     for option in ("", "--all", "--markdown"):
@@ -220,9 +230,8 @@ def add_clients(run, source):
 NEXT_STEP = {"run.json": add_clients}
 
 
-@pytest.mark.parametrize("version", range(FORMAT_VERSION + 1))
-def test_a_further_step_continues_the_chain(version, monkeypatch):
-    unpack(version)
+@pytest.mark.usefixtures("unchanged_results")
+def test_a_further_step_continues_the_chain(monkeypatch):
     monkeypatch.setattr(migration, "STEPS", (*migration.STEPS, f"{__name__}:NEXT_STEP"))
     monkeypatch.setattr(migration, "FORMAT_VERSION", FORMAT_VERSION + 1)
     declared = read_json(newest("raft") / "run.json")["declared"]
@@ -230,9 +239,8 @@ def test_a_further_step_continues_the_chain(version, monkeypatch):
     assert list(declared["read_only"]) == ["read"]
 
 
-@pytest.mark.parametrize("version", range(FORMAT_VERSION + 1))
-def test_the_results_name_no_path_of_the_machine_that_made_them(version):
-    unpack(version)
+@pytest.mark.usefixtures("unchanged_results")
+def test_the_results_name_no_path_of_the_machine_that_made_them():
     for file, content in stored_files().items():
         text = gzip.decompress(content) if file.suffix == ".gz" else content
         assert not re.search(rb"/(tmp|home|root|work)/", text), file
