@@ -154,7 +154,7 @@ def shell_split(text: str, folder: Path) -> list[str]:
 def nightly_version(words: list[str]) -> list[str]:
     """Return a search with fewer seeds. An `explore` that ends by itself stays as it is."""
     ends_by_itself = words[0] == "explore" and "--time" not in words
-    return words if ends_by_itself else _shorten_search(words)
+    return words if ends_by_itself else _shorten_search(words, explored_seeds=20)
 
 
 def fast_version(words: list[str]) -> list[str]:
@@ -178,13 +178,15 @@ def fast_version(words: list[str]) -> list[str]:
         return ["validate", *("--set" if word == "--vary" else word for word in first_values)]
     if name == "test":
         return ["test", "--print", *arguments]
-    return _shorten_search(words)
+    if name == "explore":  # `--seeds` alone would still try every single fault.
+        words = [*words, "--limit", "2"]
+    return _shorten_search(words, explored_seeds=2)
 
 
-def _shorten_search(words: list[str]) -> list[str]:
+def _shorten_search(words: list[str], *, explored_seeds: int) -> list[str]:
     """Return a search with few seeds or schedules, and any other command unchanged."""
     name, *arguments = words
-    limits = {"sweep": ("--seeds", "2"), "compare": ("--seeds", "1"), "explore": ("--seeds", "20")}
+    limits = {"sweep": ("--seeds", "2"), "compare": ("--seeds", "1"), "explore": ("--seeds", str(explored_seeds))}
     if name not in limits:
         return words
 

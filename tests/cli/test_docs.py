@@ -9,6 +9,7 @@ import re
 import shutil
 import subprocess
 import sys
+from contextlib import chdir
 from pathlib import Path
 
 import pytest
@@ -177,7 +178,21 @@ def test_each_classic_mistake_has_an_experiment_and_an_example():
 # Outputs that the pages show.
 
 
+@pytest.fixture
+def _commands_run_in_this_process(monkeypatch):
+    """Starting chaosctl takes longer than most of these commands."""
+
+    def run(command, folder):
+        with chdir(folder):
+            return (
+                CliRunner().invoke(app, write_tables.arguments(command), env={"COLUMNS": write_tables.COLUMNS}).stdout
+            )
+
+    monkeypatch.setattr(write_tables, "_run", run)
+
+
 @pytest.mark.thorough
+@pytest.mark.usefixtures("_commands_run_in_this_process")
 @pytest.mark.parametrize("output", PLAIN_OUTPUTS, ids=lambda output: output.command)
 def test_outputs_are_up_to_date(output):
     assert list(output.written) == output.today(), HOW_TO_UPDATE
