@@ -117,7 +117,7 @@ def test_recovery_is_that_of_the_textbook(pattern, actor, action, recovery):
     assert re.search(recovery, step_after(pattern, actor, action).text)
 
 
-@pytest.mark.rows(ci=2)
+@pytest.mark.rows(ci={"pattern": ["paxos"]})
 @pytest.mark.parametrize("pattern", ["outbox", "paxos", "two-phase-commit", "tcc", "saga", "transactional-message"])
 def test_each_copied_trigger_crashes_one_node_under_the_default_workload(pattern):
     for step in steps_of(pattern):

@@ -49,14 +49,27 @@ def frames_from(engine, time_ms):
     return *with_server(run_and_stop), with_server(GameServer.frame)
 
 
+def play_an_outage(engine):
+    engine.speed = 0  # The test moves the time.
+    go_to(engine, 1000)
+    engine.move(PlayerCommand("crash", ["n1"]))
+    go_to(engine, 1500)
+    engine.move(PlayerCommand("heal"))
+
+
 @pytest.mark.thorough
+def test_a_paused_frame_is_exact():
+    with simulating("single", "workload.rate=20") as engine:
+        play_an_outage(engine)
+        _, stopped, exact = frames_from(engine, 2000)
+    assert stopped.card.failed_requests
+    assert (stopped.card, stopped.picture, stopped.examples) == (exact.card, exact.picture, exact.examples)
+
+
+@pytest.mark.conformance
 def test_the_work_of_a_frame_does_not_grow_with_the_game_and_a_paused_frame_is_exact():
     with simulating("single", "workload.rate=100") as engine:
-        engine.speed = 0  # The test moves the time.
-        go_to(engine, 1000)
-        engine.move(PlayerCommand("crash", ["n1"]))  # Frames after an outage cost more than those before it.
-        go_to(engine, 1500)
-        engine.move(PlayerCommand("heal"))
+        play_an_outage(engine)  # Frames after an outage cost more than those before it.
         early_calls, _, _ = frames_from(engine, 5000)
         late_calls, stopped, exact = frames_from(engine, 14_000)
     assert late_calls < 1.3 * early_calls

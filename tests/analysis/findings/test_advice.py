@@ -201,6 +201,7 @@ def test_a_script_is_never_advised_to_run_longer(simulate):
     assert [check.why for check in run.finished.verdict.checks.values() if "Set duration" in check.why] == []
 
 
+@pytest.mark.rows(ci=slice(1, 3))
 @pytest.mark.thorough
 @pytest.mark.parametrize("results", [[], ["--results", "my results"]], ids=["default folder", "other folder"])
 @pytest.mark.parametrize("experiment", ["two-phase-commit/log-after-send", "two-phase-commit/explore"])

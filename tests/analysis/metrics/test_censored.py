@@ -100,6 +100,7 @@ def test_a_slow_network_does_not_hide_a_pause(simulate, latency_ms, target, avai
     assert (run.metric("availability"), run.verdict) == (1, "fail")
 
 
+@pytest.mark.rows(ci=1)
 @pytest.mark.thorough
 @pytest.mark.parametrize("load", ["rate = 20", "clients = 3"])
 def test_the_advice_on_a_short_fault_gives_a_verdict(simulate, load):

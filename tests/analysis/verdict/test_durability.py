@@ -162,7 +162,7 @@ def test_an_erased_disk_is_no_trade_off():
     assert "lost-writes <=" not in text
 
 
-@pytest.mark.rows(quick=1)
+@pytest.mark.rows(quick=1, ci={"seed": [1, 2]})
 @pytest.mark.parametrize("seed", range(1, 9))
 @pytest.mark.parametrize(("system", "faults"), [(ASYNCHRONOUS, FAILOVER), (SINGLE, losing_last(6))])
 def test_a_generous_rpo_passes_in_every_seed(system, faults, seed):
@@ -218,7 +218,7 @@ def test_an_accepted_loss_excuses_no_divergence():
     assert chaosctl.run(file, simulate=True, overrides=overrides).checks["convergence"].result == "fail"
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_explore_accepts_the_loss_that_the_file_accepts():
     def exit_code(file, seeds):
         return CliRunner().invoke(app, ["explore", f"--seeds={seeds}", "--limit=8", "--workers=1", str(file)]).exit_code

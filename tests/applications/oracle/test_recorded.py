@@ -112,7 +112,7 @@ def test_exactly_the_true_bugs_are_found_and_the_worst_comes_first(name):
     assert verdict_of(suspects) == ("fail" if CAUSES[name] else "pass")
 
 
-@pytest.mark.rows(ci=5)
+@pytest.mark.rows(ci={"name": ["celery-early-ack", "job-table", "mlflow"]})  # One for each verdict.
 @pytest.mark.thorough
 @pytest.mark.parametrize("name", [*CAUSES, "designs"])
 def test_undeclared_no_bug_passes_no_twin_fails_and_each_printed_line_of_matters_fails(name):

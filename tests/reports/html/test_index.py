@@ -73,6 +73,7 @@ def test_searches_are_listed_although_they_wrote_no_page_and_no_run():
     assert all(words(entry).startswith("✓") for entry in index())
 
 
+@pytest.mark.rows(ci=slice(1, 3))
 @pytest.mark.thorough
 @pytest.mark.parametrize("seeds", ["1", "2"], ids=["same options", "other options"])
 @pytest.mark.parametrize("order", [("", TOO_SLOW), (TOO_SLOW, "")], ids=["pass first", "failure first"])

@@ -42,7 +42,7 @@ def reasons_of(run):
 
 
 @pytest.mark.thorough
-@pytest.mark.rows(ci=6)
+@pytest.mark.rows(ci=3)
 @pytest.mark.parametrize("seed", range(48))
 def test_a_run_that_does_not_pass_opens_with_its_reason(simulated, seed):
     random = Random(seed)

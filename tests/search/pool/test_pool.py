@@ -108,7 +108,7 @@ def test_workers_are_preloaded(can_fork):
 @pytest.mark.thorough
 @pytest.mark.timeout(HANG_TIMEOUT_S)
 def test_time_limit_stops_a_hanging_job():
-    results = dict(Pool(jobs.square_or_hang, workers=2).run(count(), seconds=5))
+    results = dict(Pool(jobs.square_or_hang, workers=2).run(range(1000), seconds=5))
     assert results
     assert jobs.HANGING_JOB not in results
 

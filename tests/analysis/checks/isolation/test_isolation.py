@@ -152,6 +152,7 @@ def test_an_invalid_history_is_unknown(text: str) -> None:
     assert check_level(text, "serializable").result == "unknown"
 
 
+@pytest.mark.rows(ci={"seed": [0, 1]})
 @pytest.mark.thorough
 @pytest.mark.parametrize("workload", ["list-append", "rw-register"])
 @pytest.mark.parametrize("seed", range(6))
