@@ -64,6 +64,7 @@ def test_a_fault_whose_start_failed_is_not_drawn(store):
     run = stored(store, GameDay().command(START, END, failing=[START]).load())
     assert [row.kind for row in screen_of(run).strip.rows] == ["requests"]
     assert [fact.text for fact in facts_of(run) if fact.time_ns > 0] == ['the `start` of "stop" fails for n1']
+    assert "runs for n1" not in whole_report(run)
 
 
 def test_the_output_of_commands_is_reported_as_text(store):

@@ -11,22 +11,24 @@ from chaosctl.analysis.facts.leadership import LeaderTerm, leader_at, silent_sin
 from chaosctl.analysis.facts.phases import FaultPeriod
 from chaosctl.analysis.metrics.metric import Observed
 from chaosctl.recording.spans import Span
+from chaosctl.support.units import END_OF_TIME
 
 
 def onset_of(fault: FaultPeriod, observed: Observed, noticed_ns: int) -> Span:
     """Return the earliest and the latest time at which a fault hit the leader. Others had noticed by `noticed_ns`."""
     if not fault.commands.starts:
         return fault.start_ns, fault.start_ns
-    latest_ns = min(noticed_ns, max(run.returned_ns for run in fault.commands.starts))
     term = leader_at(observed.terms, fault.start_ns)
+    returned_ns = max(run.returned_ns for run in fault.commands.starts)
+    latest_ns = min(returned_ns, noticed_ns, term.end_ns if term else END_OF_TIME)
+    launched_ns = min(latest_ns, *(run.launched_ns for run in fault.commands.starts))
     if term is None:
-        return fault.start_ns, latest_ns
-    latest_ns = min(latest_ns, term.end_ns)
+        return launched_ns, latest_ns
     silent_ns = silent_since_ns(observed.recording, term, noticed_ns)
-    if silent_ns is None or silent_ns < fault.start_ns:
-        return fault.start_ns, latest_ns  # A leader that is only isolated may go on serving, which proves nothing.
+    if silent_ns is None or silent_ns < launched_ns:  # A leader that is only isolated may go on acknowledging writes.
+        return launched_ns, latest_ns
     latest_ns = min(latest_ns, silent_ns)
-    return _last_write_ns(observed, term, (fault.start_ns, latest_ns)), latest_ns
+    return _last_write_ns(observed, term, (launched_ns, latest_ns)), latest_ns
 
 
 def _last_write_ns(observed: Observed, term: LeaderTerm, span: Span) -> int:

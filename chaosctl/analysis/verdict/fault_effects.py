@@ -15,6 +15,7 @@ from chaosctl.analysis.facts.chosen_values import (
     settings_for_open_decision,
     was_chosen_before,
 )
+from chaosctl.analysis.facts.fault_commands import commands_by_occurrence
 from chaosctl.analysis.facts.node_lifetimes import nodes_down_at
 from chaosctl.analysis.facts.phases import Phases, fault_periods
 from chaosctl.analysis.findings.advice import setting_for_length, setting_for_start
@@ -132,7 +133,9 @@ def _missed_start(recording: Recording, history: _FaultHistory) -> CoverageGap:
     missed = history.missed_starts[0] if history.missed_starts else MissedStart("its start time was never reached")
     why = f'Fault "{history.name}" did not start: {missed.why}.'
     advice = Advice(f"{missed.advice or 'Change its time or target'}.")
-    return CoverageGap(f"not-started/{history.name}", why, advice if recording.complete else None)
+    was_aborted = any(each.has_failed_start or each.failed_ends for each in commands_by_occurrence(recording).values())
+    is_whole = recording.complete and not was_aborted
+    return CoverageGap(f"not-started/{history.name}", why, advice if is_whole else None)
 
 
 def _missed_effect(recording: Recording, history: _FaultHistory, *, needs_disk_calls: bool) -> CoverageGap | None:

@@ -163,6 +163,8 @@ def _adaptations(recording: Recording) -> Iterator[str]:
 
     cut_short = []
     for period in Phases.of(recording).faults:
+        if period.commands.has_failed_start:  # That has ended it, and not the end of the run.
+            continue
         has_end = period.row.fault.length() or period.row.fault.ends_at()
         if has_end and period.is_cut_short and not period.row.stall_ns:  # A task stalls for its whole time anyway.
             cut_short.append(period)

@@ -25,7 +25,7 @@ from chaosctl.reports.sequence.excerpt.excerpt import Excerpt
 from chaosctl.reports.sequence.steps import Note, NoteKind, StepRank
 from chaosctl.reports.sequence.threads import Emitted, Entry, TracedMessage, work_id
 from chaosctl.reports.sequence.words import circumstances_of, event_words, words_for
-from chaosctl.reports.wording.fault_text import describe_fault
+from chaosctl.reports.wording.fault_text import describe_failed_start, describe_fault
 from chaosctl.reports.wording.formatting import time_text
 from chaosctl.support.text import printable
 from chaosctl.support.units import NS_PER_MS
@@ -107,10 +107,12 @@ class Notes:
         if row.fault.targets_certain_messages(fault.row) and not self._excerpt.scope.shows_each_fault:
             # The note gets the lowest rank, because the arrows of the targeted messages already show the fault.
             rank = StepRank.REPEAT
+        if fault.commands.has_only_failed_starts:
+            return Note(time_ns=row.time, text=describe_failed_start(row), rank=rank)
         return Note(time_ns=row.time, text=describe_fault(row, self._info.nodes), kind="fault", rank=rank)
 
     def _end_note(self, row: FaultRow, fault: FaultPeriod, rank: StepRank) -> Note | None:
-        if fault.was_killed:
+        if fault.was_killed or fault.commands.failed_ends or fault.commands.has_only_failed_starts:
             return None
         by_whom = self._by_chaosctl if row.is_cut_short else ""
         style = row.fault.lifeline_notes
