@@ -44,6 +44,11 @@ class FaultCommands(NamedTuple):
         """The last attempt at each target where `end` never succeeded."""
         return [attempts[-1] for attempts in self.ends_by_node if attempts[-1].problem]
 
+    @property
+    def lacks_start_or_end(self) -> bool:
+        """Whether the fault never began or was never undone, so that a report has no end to show."""
+        return self.has_only_failed_starts or bool(self.failed_ends)
+
     def certain_part(self, possible: Span) -> Span:
         """Return when the fault was certainly in force at all its targets. That is empty if a `start` has failed."""
         start_ns, end_ns = possible

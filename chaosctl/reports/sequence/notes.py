@@ -112,7 +112,7 @@ class Notes:
         return Note(time_ns=row.time, text=describe_fault(row, self._info.nodes), kind="fault", rank=rank)
 
     def _end_note(self, row: FaultRow, fault: FaultPeriod, rank: StepRank) -> Note | None:
-        if fault.was_killed or fault.commands.failed_ends or fault.commands.has_only_failed_starts:
+        if fault.was_killed or fault.commands.lacks_start_or_end:
             return None
         by_whom = self._by_chaosctl if row.is_cut_short else ""
         style = row.fault.lifeline_notes
