@@ -36,6 +36,7 @@ NOT_RUN = {
         "installs from registries; `make release-check` runs all findings",
     ),
     "chaosctl run release.toml --from origin/main": "needs the repository of the reader",
+    "chaosctl run game-day.toml": "needs the hosts of the reader; test_game_day_example.py has one on loopback",
     "chaosctl run etcd/partition": "tests/services/servers/test_described.py runs it with more faults",
     "chaosctl run examples/redis/alone.toml": "tests/services/servers/test_described.py runs it",
     "chaosctl explore examples/snapshot/log-last.toml": "tests/services/test_crash_points.py explores it",
