@@ -158,7 +158,7 @@ def runs_of_review(document: ReviewDocument) -> Iterator[MeasuredRun]:
     for design in document["designs"]:
         for fault, cell in zip(document["faults"], design["cells"], strict=True):
             label = [LabelPart(key="design", value=design["name"]), LabelPart(key="fault", value=fault["name"])]
-            caveat = "projected" if cell["is_projected"] else ""
+            caveat = "projected" if cell["skipped_s"] else ""
             values = _values_of_cell(cell, fault)
             yield MeasuredRun(
                 document["name"], design["name"], cell["seed"], cell["verdict"], caveat, label=label, values=values

@@ -72,7 +72,7 @@ def _notes(document: ReviewDocument, cells: Sequence[ReviewCell]) -> Iterator[tu
         yield "Harmless", f"{join_names(harmless)}, for every design"
     if first_commits := _first_commits(document):
         yield "Orders", f"commit first {first_commits}"
-    if lengths_s := [length for cell in cells if cell["is_projected"] for length in cell["simulated_s"]]:
+    if lengths_s := [length for cell in cells if cell["skipped_s"] for length in cell["simulated_s"]]:
         yield "Projected", f"from simulated faults of {long_time_text(min(lengths_s), max(lengths_s))}"
     overlap = long_time_text(document["two_faults_s"], document["two_faults_s"])
     yield "Omitted", f"two faults at once, about {overlap} a year"

@@ -167,6 +167,8 @@ def _row(
         "name": design.name,
         "pattern": design.experiment.system.subject,
         "verdict": max((cell["verdict"] for cell in cells), key=VERDICTS_FROM_BEST.index),
+        "nodes": None,
+        "write_latency": None,
         "operator_delay_s": design.operator_delay_s,
         "has_transactions": catalogue().load_pattern(design.experiment.system.subject).vulnerable_step is not None,
         "commits_first": first_service_of(design.data),

@@ -60,6 +60,10 @@ def unknown_cell(job: CellJob, why: str) -> ReviewCell:
         "fault": job.fault.name,
         "verdict": "unknown",
         "why": why,
+        "option": "",
+        "advice": "",
+        "seeds": 1,
+        "failed_seeds": 0,
         "failed_checks": [],
         "thresholds": [],
         "harms": [],
@@ -67,9 +71,12 @@ def unknown_cell(job: CellJob, why: str) -> ReviewCell:
         "is_partial_outage": False,
         "bad_minutes": None,
         "lost_writes": None,
+        "rpo_s": None,
+        "loses_all_data": False,
+        "permanent_damage": "",
         "operator_command": "",
         "simulated_s": [],
-        "is_projected": False,
+        "skipped_s": 0.0,
         "seed": job.seed,
         "file": "",
         "command": "",
@@ -157,7 +164,7 @@ def _cell_of(job: CellJob, outcome: RealOutcome) -> ReviewCell:
     cell["lost_writes"] = _estimate_of(outcome.lost_writes)
     cell["operator_command"] = times.command.command if times.command else ""
     cell["simulated_s"] = sorted({times.fault_length_s(gaps) for gaps in outcome.runs})
-    cell["is_projected"] = outcome.is_projected
+    cell["skipped_s"] = job.fault.duration_s - cell["simulated_s"][-1]
     return cell
 
 

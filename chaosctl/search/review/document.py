@@ -8,6 +8,8 @@ from typing import Literal, NotRequired, TypedDict
 
 REVIEW_FILE = "review.json"
 
+DOWNTIME = "downtime"
+
 LOSS_TIME = "loss-time"
 """The name of the harm that lasts from the first lost write to the last. Every other harm is named after its metric."""
 
@@ -44,13 +46,20 @@ class CellThreshold(TypedDict):
 
 
 class ReviewCell(TypedDict):
-    """One design under one fault. With several seeds, it is that of the worst one."""
+    """One design under one fault. Each estimate covers all of its seeds, and the rest is that of the worst seed."""
 
     design: str
     fault: str
     verdict: CellVerdict
     why: str
     """One sentence on why the verdict is not "pass", or else empty."""
+    option: str
+    """The key that has made the cell unknown, such as "system.options.heartbeat_interval", or else empty."""
+    advice: str
+    """One sentence on what would decide an unknown cell, or else empty."""
+    seeds: int
+    """How many seeds ran. A long random timer needs more than the review has asked for."""
+    failed_seeds: int
     failed_checks: list[str]
     thresholds: list[CellThreshold]
     harms: list[Harm]
@@ -62,13 +71,18 @@ class ReviewCell(TypedDict):
     bad_minutes: Estimate | None
     """Of one occurrence: the failed requests, divided by the requests of a minute."""
     lost_writes: Estimate | None
-    """Of one occurrence. A projected count is rough, so only its first digit means something."""
+    """Of one occurrence. A count from a thinned load is rough, so only its first digit means something."""
+    rpo_s: Estimate | None
+    """The time whose acknowledged writes are lost. It is 0 to 0 if none is, and has no `high` if all data is."""
+    loses_all_data: bool
+    permanent_damage: str
+    """What is still wrong after the repair, and stays so, such as "money lost". It is empty if nothing is."""
     operator_command: str
     """What the operator did after `operator_delay`, such as "promote". It is empty if no operator acted."""
     simulated_s: list[float]
     """For how long the fault lasted in the runs, in ascending order."""
-    is_projected: bool
-    """False if a run had the real length, so that all values are measured."""
+    skipped_s: float
+    """The steady rest of the fault, which was not simulated. It is 0 if the run had the whole fault."""
     seed: int
     file: str
     """The experiment file of the run that shows this cell best, relative to the review's folder."""
@@ -85,6 +99,19 @@ class Year(TypedDict):
     lost_writes: Estimate
     harms_s: dict[str, Estimate]
     """The sum of each harm, by its name."""
+    availability: Estimate
+    """The ratio of a year's requests that succeed."""
+    thresholds: list[CellThreshold]
+    """The thresholds of the budget that end in "per year"."""
+
+
+class WriteLatency(TypedDict):
+    """The latency of writes without a fault, in the region where it is worst."""
+
+    p50_s: float
+    p99_s: float
+    region: str
+    """It is empty if the design has no regions."""
 
 
 class ReviewedDesign(TypedDict):
@@ -94,6 +121,9 @@ class ReviewedDesign(TypedDict):
     pattern: str
     verdict: CellVerdict
     """The worst of its cells. A design meets the budget if this is "pass"."""
+    nodes: int | None
+    write_latency: WriteLatency | None
+    """None if it was not measured."""
     operator_delay_s: float | None
     has_transactions: bool
     commits_first: str

@@ -3,8 +3,7 @@
 from collections.abc import Iterable, Sequence
 
 from chaosctl.experiment.review import YearlyFault
-from chaosctl.search.review.document import LOSS_TIME, CellVerdict, Estimate, ReviewCell, Year
-from chaosctl.search.review.short_run import DOWNTIME
+from chaosctl.search.review.document import DOWNTIME, LOSS_TIME, CellVerdict, Estimate, ReviewCell, Year
 
 YEAR_S = 365.25 * 24 * 3600
 
@@ -33,6 +32,8 @@ def year_of(faults: Sequence[YearlyFault], seeds_by_fault: Sequence[Sequence[Rev
         "bad_minutes": _sum((weight, cell["bad_minutes"]) for weight, cell in weighted),
         "lost_writes": _sum((weight, cell["lost_writes"]) for weight, cell in weighted),
         "harms_s": {name: _sum((weight, _seconds_of(name, cell)) for weight, cell in weighted) for name in names},
+        "availability": {"low": 0, "high": 1},
+        "thresholds": [],
     }
 
 

@@ -102,7 +102,7 @@ def cell_of(design, fault, verdict, keys):
         "lost_writes": exactly(0),
         "operator_command": "",
         "simulated_s": [2, 8],
-        "is_projected": True,
+        "skipped_s": 1790.0,
         "seed": 0,
         "file": file,
         "command": f"chaosctl run --simulate --seed 0 {FOLDER}/{file}",
