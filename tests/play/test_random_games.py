@@ -87,8 +87,7 @@ class RandomPlayer:
         self.page.press("n" * self.chance.choice([0, 3, 20]))
 
 
-@pytest.mark.rows(ci={"pattern": ["outbox"], "rounds": [1]})
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.parametrize(("rounds", "ends_in_other_design"), [(1, True), (2, False)])
 @pytest.mark.parametrize("pattern", HINTS)
 def test_the_saved_file_has_the_verdict_of_the_banner(pattern, rounds, ends_in_other_design, browser):
