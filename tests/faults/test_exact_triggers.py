@@ -59,7 +59,7 @@ def actions(monkeypatch):
 
 @pytest.mark.parametrize("pattern", PATTERNS)
 @pytest.mark.parametrize(
-    "sample", [pytest.param(2, marks=pytest.mark.thorough), pytest.param(None, marks=pytest.mark.conformance)]
+    "sample", [pytest.param(4, marks=pytest.mark.thorough), pytest.param(None, marks=pytest.mark.conformance)]
 )
 def test_no_send_or_sync_comes_between_a_trigger_and_its_fault(pattern, sample, actions):
     text = f'duration = "{LOAD_NS}ns"\nsettle = "10ms"\nsystem.pattern = "{pattern}"'
