@@ -18,8 +18,9 @@ from typing import Any, TypeVar
 from chaosctl.experiment.catalogue import Catalogue
 from chaosctl.experiment.fault_table import EACH
 from chaosctl.experiment.load import load_tables
-from chaosctl.experiment.model import GENERATED, Experiment, GeneratedTable
+from chaosctl.experiment.model import GENERATED, Experiment, GeneratedTable, Threshold
 from chaosctl.experiment.pattern_model import PatternExperiment
+from chaosctl.experiment.review_budget import as_one_run, is_about_normal_day, is_yearly, take_budget
 from chaosctl.experiment.review_commit_order import agreed_first_service, set_first_service
 from chaosctl.experiment.review_keys import (
     DESIGNS,
@@ -68,10 +69,13 @@ class Design:
 
     name: str
     data: TomlTable
-    """The file with the keys of this design and the overrides, without `faults`, `designs` and `operator_delay`."""
+    """The file with the keys of this design and the overrides, without `faults`, `designs` and `operator_delay`.
+    It has only the thresholds that hold under each fault."""
     experiment: Experiment
     """`data`, loaded."""
     operator_delay_s: float | None
+    budget: list[Threshold]
+    """All thresholds, in the order of the file."""
 
 
 @dataclass(frozen=True)
@@ -81,6 +85,20 @@ class Review:
     name: str
     designs: list[Design]
     faults: list[YearlyFault]
+
+    @property
+    def budget(self) -> list[Threshold]:
+        return self.designs[0].budget
+
+    @property
+    def normal_day_budget(self) -> list[Threshold]:
+        """The thresholds that end in "before faults"."""
+        return list(filter(is_about_normal_day, self.budget))
+
+    @property
+    def yearly_budget(self) -> list[Threshold]:
+        """The thresholds that end in "per year"."""
+        return list(filter(is_yearly, self.budget))
 
 
 def load_review(path: Path | str, catalogue: Catalogue, overrides: Sequence[str] = ()) -> Review | None:
@@ -287,7 +305,7 @@ def _load_design(source: _Source, name: str, changes: TomlTable) -> Design:
     if isinstance(workload, dict) and workload.setdefault("rate", DEFAULT_RATE) == 0:
         diagnostics.add(("workload", "rate"), "must be above 0, because a review counts the requests that fail.")
 
-    with_faults = load_tables(deepcopy(data), source.catalogue, diagnostics)
+    with_faults = load_tables(as_one_run(data, diagnostics), source.catalogue, diagnostics)
     assert isinstance(with_faults, PatternExperiment), "another subject is an error"
     if operator_delay_s and not _has_outage_commands(with_faults, source.catalogue):
         problem = (
@@ -298,7 +316,8 @@ def _load_design(source: _Source, name: str, changes: TomlTable) -> Design:
     if with_faults.code_folder:  # The files of the cells are saved in another folder.
         data["code_folder"] = with_faults.code_folder
     del data["faults"]
-    return Design(name, data, _load_without_faults(data, source), operator_delay_s)
+    budget = take_budget(data, with_faults.expect.thresholds)
+    return Design(name, data, _load_without_faults(data, source), operator_delay_s, budget)
 
 
 def _has_outage_commands(experiment: PatternExperiment, catalogue: Catalogue) -> bool:

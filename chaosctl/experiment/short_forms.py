@@ -31,6 +31,9 @@ THRESHOLD_SYNTAX = (
 )
 """A comparison, and then its scope in the words of a report. The groups have no names, because JSON Schema uses it."""
 
+YEARLY_SYNTAX = r"^(.*\S)\s+per\s+year\s*$"
+"""A threshold of a design review that holds for a whole year. Its group is the comparison."""
+
 ASCII_OPERATORS = str.maketrans({"≤": "<=", "≥": ">="})
 """A file may have the signs that reports print. Later code sees only one spelling."""
 
@@ -51,7 +54,7 @@ class _WrittenOutThreshold(dict[str, Any]):
 
 def write_out_thresholds(data: TomlTable, diagnostics: Diagnostics) -> None:
     """Replace each threshold that is a valid text by its table. `convert_thresholds` reports the other texts."""
-    thresholds = _thresholds_in(data)
+    thresholds = thresholds_in(data)
     for number, text in enumerate(thresholds):
         if isinstance(text, str) and (parts := re.match(THRESHOLD_SYNTAX, text.translate(ASCII_OPERATORS))):
             thresholds[number] = _WrittenOutThreshold(parts)
@@ -62,13 +65,13 @@ def write_out_thresholds(data: TomlTable, diagnostics: Diagnostics) -> None:
 def threshold_texts(data: TomlTable) -> dict[int, str]:
     """Return the text of each written-out threshold by its position, unless its table has changed, as by `--set`."""
     texts = {}
-    for number, table in enumerate(_thresholds_in(data)):
+    for number, table in enumerate(thresholds_in(data)):
         if isinstance(table, _WrittenOutThreshold) and table == _threshold_table(table.parts):
             texts[number] = table.parts.string.strip()
     return texts
 
 
-def _thresholds_in(data: TomlTable) -> list[Any]:
+def thresholds_in(data: TomlTable) -> list[Any]:
     expect = data.get("expect")
     thresholds = expect.get("thresholds") if isinstance(expect, dict) else None
     return thresholds if isinstance(thresholds, list) else []

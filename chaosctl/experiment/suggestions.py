@@ -64,7 +64,7 @@ SYNONYMS = {
     "leader-changes": "elections",
     "redeliveries": "duplicates-delivered duplicate-deliveries",
     "availability": "uptime success-rate",
-    "lost-writes": "data-loss rpo",
+    "lost-writes": "data-loss",
     "duplicate-executions": "duplicates duplicate-tasks",
     "latency-p50": "p50 p50-latency median-latency",
     "latency-p95": "p95 p95-latency",

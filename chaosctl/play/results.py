@@ -101,7 +101,7 @@ def damage_so_far(plan: Plan, info: RunInfo, rows: Rows, now_ns: int) -> Forecas
     recording = recording_until(info, rows, now_ns)
     recording.complete = False
     recording.is_interrupted = True
-    metrics = measure_all(recording, plan.experiment.own_metrics)
+    metrics = measure_all(recording, plan.experiment.shown_metrics)
     result = RunResult(None, plan, recording, metrics, verdict_of(plan, recording, metrics), interrupted=True)
     run = _stored(result)
     # A check may wait for the final reads, although the stale reads that it forbids can already be counted.

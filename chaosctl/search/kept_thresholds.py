@@ -33,7 +33,7 @@ def accepts_older_winners(experiment: Experiment) -> bool:
     expect = experiment.expect
     named = {*expect.checks, *expect.violates, *(threshold.metric for threshold in expect.thresholds)}
     subject = subject_of(experiment)
-    if subject.pattern is None or experiment.faults or named & {DURABILITY, "lost-writes"}:
+    if subject.pattern is None or experiment.faults or named & {DURABILITY, "lost-writes", "rpo"}:
         return False
     return "conflict" in subject.pattern.options(**subject.timeouts.node_options).why_writes_may_be_lost()
 

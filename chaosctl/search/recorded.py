@@ -46,7 +46,7 @@ def judge_again(folder: Path, overrides: Sequence[str], *, write: bool) -> Store
     experiment = recorded_experiment(run, overrides)
     subject = subject_of(experiment)
     run.recording.info = subject.with_expectations(run.recording.info)
-    metrics = measure_all(run.recording, experiment.own_metrics)
+    metrics = measure_all(run.recording, experiment.shown_metrics)
     verdict = judge(run.recording, experiment.expect, subject.check_names, metrics, experiment.workload.regions)
     if overrides:  # The control runs were judged by the limits in the file.
         run = msgspec.structs.replace(run, controls=(), deciding=None)

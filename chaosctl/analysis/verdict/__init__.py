@@ -8,5 +8,6 @@ Start reading at `decide`, which uses the other modules:
 - `missed_thresholds`: which operations have missed a threshold.
 - `inconclusive`, `fault_effects` and `steady_state`: whether the run tested anything.
 - `idle_machine_bounds`: how far a busy machine can have moved a metric.
+- `normal_day` and `permanent_damage`: what a design review asks of a run, beyond its verdict.
 - `explanation`: the sentence that explains the verdict.
 """

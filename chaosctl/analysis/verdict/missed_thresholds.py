@@ -94,6 +94,7 @@ def _finder_for(threshold: ThresholdResult) -> _Finder | None:
         "recovery-after-fault": _after_faults,
         "stale-reads": _stale,
         "lost-writes": _lost,
+        "rpo": _lost,
     }
     when_too_low: dict[str, _Finder] = {"availability": _unserved, "throughput": _unserved}
     if threshold.type == "ok":

@@ -18,7 +18,7 @@ from collections.abc import Collection
 from chaosctl.experiment.catalogue import Catalogue
 from chaosctl.experiment.fault_table import FaultTable, fault_names
 from chaosctl.experiment.model import SIDES, Threshold
-from chaosctl.experiment.short_forms import BareNumber
+from chaosctl.experiment.short_forms import YEARLY_SYNTAX, BareNumber
 from chaosctl.experiment.suggestions import join_names, nearest_name, synonym_of, unknown_name_text
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.positions import KeyPath
@@ -219,10 +219,7 @@ def convert_thresholds(data: TomlTable, catalogue: Catalogue, diagnostics: Diagn
 
     for number, threshold in enumerate(thresholds):
         if not isinstance(threshold, dict):  # A valid text is a table by now.
-            problem = (
-                f'must compare a metric with a bound, as "downtime < 500ms" does, not {short_toml_text(threshold)}.'
-            )
-            diagnostics.reject(("expect", "thresholds", number), f"{problem} {SELECTOR_HINT}", at_key=False)
+            diagnostics.reject(("expect", "thresholds", number), _invalid_text_error(threshold), at_key=False)
             continue
         metric = threshold.get("metric")
         if isinstance(metric, str) and metric in catalogue.dimensions_by_metric():
@@ -231,6 +228,16 @@ def convert_thresholds(data: TomlTable, catalogue: Catalogue, diagnostics: Diagn
             # The unit of an unknown metric is unknown too, so "500ms" may be right. Only the name gets an error.
             threshold.pop("min", None)
             threshold.pop("max", None)
+
+
+def _invalid_text_error(threshold: object) -> str:
+    if isinstance(threshold, str) and re.match(YEARLY_SYNTAX, threshold):
+        return (
+            'only a design review has a year. Remove "per year" to judge this run, '
+            "or say how often each fault happens, as with per_year = 4."
+        )
+    problem = f'must compare a metric with a bound, as "downtime < 500ms" does, not {short_toml_text(threshold)}.'
+    return f"{problem} {SELECTOR_HINT}"
 
 
 def _convert_bounds(threshold: TomlTable, unit: str, path: KeyPath, diagnostics: Diagnostics) -> None:
