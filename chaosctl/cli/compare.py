@@ -63,7 +63,7 @@ from chaosctl.search.compare.columns import ColumnSpec, list_columns
 from chaosctl.search.compare.document import as_document, failed_seeds
 from chaosctl.search.compare.loading import load_with_equal_timers
 from chaosctl.search.compare.names import MAX_NAME_WIDTH, variant_names
-from chaosctl.search.compare.review_rows import load_rows
+from chaosctl.search.compare.review_rows import load_rows, only_cell
 from chaosctl.search.pool import simulation_pool
 from chaosctl.search.review.document import ReviewDocument
 from chaosctl.support.errors import BadInput, ExitCode, resolve_all
@@ -109,6 +109,12 @@ def compare(
             help="Show this metric, also during faults, and for each side or region in which the variants differ.",
         ),
     ] = None,
+    cell: Annotated[
+        str | None, typer.Option(metavar="DESIGN/FAULT", help="Run only this cell of a design review.")
+    ] = None,
+    full_length: Annotated[
+        bool, typer.Option("--full-length", help="Simulate each fault of a design review whole, at the full rate.")
+    ] = False,
     workers: Workers = None,
     dask: Dask = None,
     overrides: Overrides = None,
@@ -132,9 +138,7 @@ def compare(
     """
     if [as_json, as_markdown, as_csv].count(True) > 1:
         raise BadInput("choose one of --json, --markdown and --csv.")
-    metrics = metrics or []
-    vary = vary or []
-    overrides = overrides or []
+    metrics, vary, overrides = metrics or [], vary or [], overrides or []
     broken_variants = broken.split(",") if broken else []
     resolve_all(_require_known_metric, metrics)
 
@@ -146,12 +150,15 @@ def compare(
             as_json=as_json, as_markdown=as_markdown, as_csv=as_csv, as_html=as_html, show_all=details
         )
         seed_range = range(first_seed, first_seed + (seeds or 1))
-        reviewed = run_and_save(review, seed_range, results, origin, dask=dask, workers=workers)
+        reviewed = run_and_save(
+            only_cell(review, cell), seed_range, results, origin, dask=dask, workers=workers, full_length=full_length
+        )
         output.write(reviewed, workers)
         if in_github():
             _report_review_to_github(reviewed, first_file)
         raise typer.Exit(reviewed["exit_code"])
 
+    _refuse_without_review({"--cell": cell is not None, "--full-length": full_length})
     specs = _list_specs(experiments, broken_variants, vary, overrides)
     runtime = _choose_runtime(specs, overrides, dask, workers, simulate=simulate)
     seed_range = range(first_seed, first_seed + (seeds or DEFAULT_SEEDS[runtime]))
@@ -199,6 +206,13 @@ def _refuse_for_review(is_given_by_option: Mapping[str, bool]) -> None:
     given = [option for option, is_given in is_given_by_option.items() if is_given]
     if given:
         raise BadInput([diagnostic_without_line(option, NOT_FOR_REVIEWS[option]) for option in given])
+
+
+def _refuse_without_review(is_given_by_option: Mapping[str, bool]) -> None:
+    problem = "applies only to a design review, which is a file whose faults have `per_year`."
+    given = [option for option, is_given in is_given_by_option.items() if is_given]
+    if given:
+        raise BadInput([diagnostic_without_line(option, problem) for option in given])
 
 
 def _list_specs(

@@ -19,17 +19,24 @@ from chaosctl.search.review.document import REVIEW_FILE, ReviewDocument
 
 
 def run_and_save(
-    review: Review, seeds: range, results: Path, origin: Origin, *, dask: str | None, workers: int | None
+    review: Review,
+    seeds: range,
+    results: Path,
+    origin: Origin,
+    *,
+    dask: str | None,
+    workers: int | None,
+    full_length: bool,
 ) -> ReviewDocument:
     """Fill the cells with progress on stderr, and save the document. Ctrl-C leaves the unfinished cells unknown."""
     folder = create_folder(review, seeds, results)
     with searching() as line:
 
         def show_progress(finished: int, total: int) -> None:
-            line.show_or_log(f"compare: {finished:,} of {total:,} cells")
+            line.show_or_log(f"compare: {finished:,} of {total:,} runs")
 
-        show_progress(0, len(review.designs) * len(review.faults) * len(seeds))
-        document = run_review(review, seeds, folder, dask, show_progress, workers)
+        show_progress(0, len(review.designs) * (len(review.faults) * len(seeds) + 1))
+        document = run_review(review, seeds, folder, dask, show_progress, workers, full_length=full_length)
     screen = review_screen(document)
     document["headline"] = headline_text(screen.headline, UNICODE).plain
     document["answer"] = screen.answer

@@ -40,6 +40,10 @@ class SimulationLimitError(RunError):
     """The simulation was ended because of a deadlock, a busy loop or a flood of events."""
 
 
+class EventBudgetError(SimulationLimitError):
+    """The simulation was ended because it needs more events than its caller wants to wait for."""
+
+
 class Interrupted(Exception):
     """The simulation was ended because the user asked for it."""
 
@@ -47,10 +51,10 @@ class Interrupted(Exception):
 class VirtualClock:
     """Runs events ordered by time, then by rank, then by when they were scheduled.
 
-    `events_per_s` limits the average number of events per simulated second.
+    `events_per_s` limits the average number of events per simulated second, and `max_events` their total.
     """
 
-    def __init__(self, events_per_s: int, is_interrupted: Callable[[], bool]) -> None:
+    def __init__(self, events_per_s: int, is_interrupted: Callable[[], bool], max_events: int | None = None) -> None:
         assert 0 < events_per_s <= NS_PER_S, "there is at most one event per nanosecond"
         self.now_ns = 0
         self.steps = 0
@@ -62,6 +66,7 @@ class VirtualClock:
         self._is_interrupted = is_interrupted
         self._heap: list[tuple[int, int, int, Scheduled]] = []  # Time, rank, number and event.
         self._event_count = 0
+        self._max_events = max_events
         self._ns_per_event = NS_PER_S // events_per_s
 
     def call_at(self, time_ns: int, action: Callable[[], object], rank: int = 0) -> Scheduled:
@@ -128,6 +133,8 @@ class VirtualClock:
         self.steps = 0
         if self._event_count > MAX_BURST_EVENTS + time_ns // self._ns_per_event:
             self._end_for_flood()
+        elif self._max_events is not None and self._event_count > self._max_events:
+            self.limit = EventBudgetError(f"the simulation needs more than {self._max_events:,} events")
 
     def _end_for_busy_loop(self) -> None:
         self.end_by_limit(

@@ -38,6 +38,7 @@ def run_simulated(
     create_program: ProgramFactory | None = None,
     events_per_s: int = NS_PER_S,
     is_interrupted: Callable[[], bool] = lambda: False,
+    max_events: int | None = None,
 ) -> T:
     """Call `main` with a new Simulation and return its result.
 
@@ -46,8 +47,9 @@ def run_simulated(
     run, which cancels `main` and raises Interrupted.
 
     After a deadlock, a busy loop or a flood of events, this cancels `main` and raises SimulationLimitError.
+    After `max_events`, that error is an EventBudgetError.
     """
-    clock = VirtualClock(events_per_s, is_interrupted)
+    clock = VirtualClock(events_per_s, is_interrupted, max_events)
     simulation = Simulation(seed, clock, create_program or _no_program)
     results: list[T] = []
 

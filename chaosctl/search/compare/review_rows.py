@@ -6,9 +6,12 @@ Each file with each combination of values is loaded as a review of its own, and 
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import replace
+from itertools import product
 
 from chaosctl.experiment.library import find_experiment
 from chaosctl.experiment.review import Design, Review, is_review, load_review
+from chaosctl.experiment.suggestions import unknown_name_text
+from chaosctl.experiment.toml.diagnostics import diagnostic_without_line
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.search.compare.columns import ColumnSpec, list_columns, short_name
 from chaosctl.search.compare.names import variant_names
@@ -32,6 +35,18 @@ def load_rows(experiments: Sequence[str], varied: Sequence[str], overrides: Sequ
         _require_same_columns(review, spec, reviews[0], specs[0])
     name = " vs ".join(dict.fromkeys(review.name for review in reviews))
     return Review(name, _named_designs(specs, reviews), reviews[0].faults)
+
+
+def only_cell(review: Review, name: str | None) -> Review:
+    """Return the review with only the cell "DESIGN/FAULT", if one is named. That cell has no budget per year."""
+    if name is None:
+        return review
+    cells = {f"{design.name}/{fault.name}": (design, fault) for design, fault in product(review.designs, review.faults)}
+    if name not in cells:
+        raise BadInput([diagnostic_without_line("--cell", unknown_name_text("cell", name, list(cells)))])
+    design, fault = cells[name]
+    budget = [threshold for threshold in review.budget if threshold not in review.yearly_budget]
+    return replace(review, designs=[replace(design, budget=budget)], faults=[fault])
 
 
 def _load_reviews(specs: Sequence[ColumnSpec], overrides: Sequence[str]) -> list[Review]:

@@ -4,20 +4,17 @@
     document = run_review(review, seeds, folder, dask=None, progress=lambda finished, total: None)
     record_runs(document, folder)  # Only for pages that open each cell's run.
 
-Each cell is one job of the pool for each seed, and goes through these files:
-
-- `cell.py` chooses its runs: it aims the fault, and finds out whether an operator must act.
-- `long_times.py` writes experiments in which seconds stand for the real minutes and hours.
-- `short_run.py` simulates and measures one of them.
-- `projection.py` projects a time to the real length, if all runs agree.
-- `outcome.py` derives the counts and the verdict.
+Each seed of a cell is one job of the pool. `timers.py` lists the design's real timers, and `schedule.py` writes an
+experiment that waits for them. `runs.py` chooses and simulates such experiments, `outcome.py` extends one run to the
+fault's real length, `rulings.py` judges that, and `cell.py` joins the seeds. `normal_day.py` runs without a fault.
 
 `year.py` sums the cells of a design, and `document.py` has the result.
 """
 
 from collections import defaultdict
-from collections.abc import Callable, Sequence
-from contextlib import closing
+from collections.abc import Callable, Iterator
+from contextlib import closing, suppress
+from dataclasses import replace
 from datetime import UTC, datetime
 from itertools import product
 from pathlib import Path
@@ -27,19 +24,19 @@ from chaosctl.experiment.review import Design, Review
 from chaosctl.experiment.review_commit_order import first_service_of
 from chaosctl.recording.files.folder import SCHEMA_VERSION, create_run_folder, write_text
 from chaosctl.recording.files.verdict_document import Verdict
-from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.planning import load_plan
 from chaosctl.runner.run import run_in_simulation
 from chaosctl.search.pool import simulation_pool
-from chaosctl.search.pool.local import JobFailure
-from chaosctl.search.review.cell import CellJob, FilledCell, fill_cell, unknown_cell
+from chaosctl.search.pool.local import JobFailure, JobRunner
+from chaosctl.search.review.cell import FilledCell, empty_cell, fill_cell, of_all_seeds, seeds_to_reach
 from chaosctl.search.review.document import ReviewCell, ReviewDocument, ReviewedDesign, ReviewedFault
-from chaosctl.search.review.year import VERDICTS_FROM_BEST, is_harmless, severity, two_faults_s, year_of
+from chaosctl.search.review.normal_day import NormalDay, NormalDayJob, add_normal_day, measure_normal_day
+from chaosctl.search.review.rulings import Ruling
+from chaosctl.search.review.schedule import Schedule
+from chaosctl.search.review.timers import Timers
+from chaosctl.search.review.year import VERDICTS_FROM_BEST, is_harmless, two_faults_s, year_of
 from chaosctl.support.errors import ExitCode, RunError
 from chaosctl.support.text import path_argument, safe_name
-
-_CellKey = tuple[str, str, int]
-"""The names of the design and the fault, and the seed."""
 
 
 def create_folder(review: Review, seeds: range, results_folder: Path) -> Path:
@@ -48,32 +45,29 @@ def create_folder(review: Review, seeds: range, results_folder: Path) -> Path:
     return create_run_folder(results_folder, review.name, seeds.start, started)
 
 
-def run_review(
+def run_review(  # noqa: PLR0913 - each is an option of `compare`.
     review: Review,
     seeds: range,
     folder: Path,
     dask: str | None,
     progress: Callable[[int, int], None],
     workers: int | None = None,
+    *,
+    full_length: bool = False,
 ) -> ReviewDocument:
-    """Fill every cell with every seed, and save each cell's experiment in `folder`. The caller saves the document.
+    """Fill every cell, and save each cell's experiment in `folder`. The caller saves the document.
 
-    `progress` gets the number of finished jobs, and of all. Ctrl-C leaves the unfinished cells unknown.
+    A cell gets further seeds after `seeds` if it needs them. With `full_length`, no run skips time or thins its load.
+    `progress` gets the number of finished jobs, and of all so far. Ctrl-C leaves the unfinished cells unknown.
     """
-    jobs = [CellJob(design, fault, seed) for seed, design, fault in product(seeds, review.designs, review.faults)]
-    finished = _fill_cells(jobs, dask, workers, progress)
-    filled: defaultdict[tuple[str, str], list[FilledCell]] = defaultdict(list)
-    for job in jobs:
-        unfinished = FilledCell(unknown_cell(job, "The review was interrupted."))
-        filled[job.design.name, job.fault.name].append(finished.get(_key_of(job), unfinished))
+    jobs = _Jobs(review, seeds, full_length=full_length)
+    with suppress(KeyboardInterrupt):
+        jobs.run(simulation_pool(_work, dask, workers), progress)
 
-    designs = []
-    for number, design in enumerate(review.designs, start=1):
-        seeds_by_fault = [filled[design.name, fault.name] for fault in review.faults]
-        designs.append(_row(review, design, seeds_by_fault, folder, number))
+    designs = [_row(review, design, jobs, folder, number) for number, design in enumerate(review.designs, start=1)]
     faults: list[ReviewedFault] = []
-    for fault in review.faults:
-        cells = [each.cell for design in review.designs for each in filled[design.name, fault.name]]
+    for column, fault in enumerate(review.faults):
+        cells = [design["cells"][column] for design in designs]
         faults.append(
             {
                 "name": fault.name,
@@ -84,23 +78,21 @@ def run_review(
             }
         )
 
-    budget = review.designs[0].experiment.expect.thresholds
     verdict = min((design["verdict"] for design in designs), key=VERDICTS_FROM_BEST.index)
-    is_interrupted = len(finished) < len(jobs)
     exit_codes = [exit_code_for(Verdict(verdict), expected=Verdict.PASS)]
-    if is_interrupted:
+    if not jobs.is_done:
         exit_codes.append(ExitCode.INTERRUPTED)
-    if any(each.is_error for each in finished.values()):
+    if jobs.has_errors:
         exit_codes.append(ExitCode.RUN_ERROR)
     return {
         "schema": SCHEMA_VERSION,
         "name": review.name,
         "verdict": verdict,
         "exit_code": int(ExitCode.worst(exit_codes)),
-        "is_interrupted": is_interrupted,
+        "is_interrupted": not jobs.is_done,
         "first_seed": seeds.start,
         "seeds": len(seeds),
-        "budget": [threshold.text or threshold.metric for threshold in budget],
+        "budget": [threshold.text or threshold.metric for threshold in review.budget],
         "faults": faults,
         "designs": designs,
         "two_faults_s": two_faults_s(review.faults),
@@ -127,36 +119,72 @@ def _record_run(job: tuple[Path, int]) -> Path:
     return run_in_simulation(plan, file.with_suffix("")).saved().folder
 
 
-def _key_of(job: CellJob) -> _CellKey:
-    return job.design.name, job.fault.name, job.seed
+def _work(job: Schedule | NormalDayJob) -> FilledCell | NormalDay:
+    job.design.experiment.code.activate()
+    return fill_cell(job) if isinstance(job, Schedule) else measure_normal_day(job)
 
 
-def _fill_cells(
-    jobs: Sequence[CellJob], dask: str | None, workers: int | None, progress: Callable[[int, int], None]
-) -> dict[_CellKey, FilledCell]:
-    """Return the result of each job that has finished, which is all of them unless Ctrl-C arrives."""
-    finished: dict[_CellKey, FilledCell] = {}
-    try:
-        with closing(simulation_pool(fill_cell, dask, workers).run(jobs)) as finished_jobs:
-            for job, result in finished_jobs:
-                if isinstance(result, JobFailure):
-                    finished[_key_of(job)] = FilledCell(unknown_cell(job, result.reason), is_error=True)
-                else:
-                    finished[_key_of(job)] = result
-                progress(len(finished), len(jobs))
-    except KeyboardInterrupt:
-        return finished
-    return finished
+class _Jobs:
+    """The runs of a review and their results. They come in rounds, because a cell's first seeds may ask for more."""
+
+    def __init__(self, review: Review, seeds: range, *, full_length: bool) -> None:
+        self.filled: defaultdict[tuple[str, str], dict[int, FilledCell]] = defaultdict(dict)
+        """The seeds of each cell, by the names of its design and its fault."""
+        self.normal_days: dict[str, NormalDay] = {}
+        self.is_done = self.has_errors = False
+        self._seeds = seeds
+        # A long job that began last would leave the other workers idle.
+        designs = sorted(review.designs, key=lambda each: -(each.operator_delay_s or 0) - Timers(each).reaction_s)
+        self._cells = [Schedule(*each, seeds.start, is_full=full_length) for each in product(designs, review.faults)]
+        self._waiting: list[Schedule | NormalDayJob] = [*self._missing_seeds()]
+        self._waiting += [NormalDayJob(design, review.normal_day_budget, seeds.start) for design in designs]
+
+    def run(
+        self, pool: JobRunner[Schedule | NormalDayJob, FilledCell | NormalDay], progress: Callable[[int, int], None]
+    ) -> None:
+        finished = total = 0
+        while self._waiting:
+            total += len(self._waiting)
+            with closing(pool.run(self._waiting)) as results:
+                for job, result in results:
+                    self._keep(job, result)
+                    finished += 1
+                    progress(finished, total)
+            self._waiting = [*self._missing_seeds()]
+        self.is_done = True
+
+    def _missing_seeds(self) -> Iterator[Schedule]:
+        """Yield the next seeds of each cell. Each counts as interrupted until its result comes."""
+        for cell in self._cells:
+            by_seed = self.filled[cell.design.name, cell.fault.name]
+            count = seeds_to_reach(list(by_seed.values())) if by_seed else len(self._seeds)
+            for seed in range(cell.seed + len(by_seed), cell.seed + count):
+                by_seed[seed] = _unknown(replace(cell, seed=seed), "The review was interrupted.")
+                yield replace(cell, seed=seed)
+
+    def _keep(self, job: Schedule | NormalDayJob, result: FilledCell | NormalDay | JobFailure) -> None:
+        self.has_errors |= isinstance(result, JobFailure)
+        if isinstance(result, NormalDay):
+            self.normal_days[job.design.name] = result
+        elif isinstance(job, Schedule):
+            filled = _unknown(job, result.reason) if isinstance(result, JobFailure) else result
+            self.filled[job.design.name, job.fault.name][job.seed] = filled
 
 
-def _row(
-    review: Review, design: Design, seeds_by_fault: Sequence[Sequence[FilledCell]], folder: Path, number: int
-) -> ReviewedDesign:
-    """Return a design with the worst seed of each cell, and save the experiments of those."""
+def _unknown(schedule: Schedule, why: str) -> FilledCell:
+    return FilledCell(empty_cell(schedule, Ruling(Verdict.UNKNOWN, why)))
+
+
+def _row(review: Review, design: Design, jobs: _Jobs, folder: Path, number: int) -> ReviewedDesign:
+    """Return a design with all seeds of each cell, and save the experiment of each cell's worst seed."""
+    seeds_by_fault = [list(jobs.filled[design.name, fault.name].values()) for fault in review.faults]
+    normal_day = jobs.normal_days.get(design.name) or NormalDay.unmeasured(review.normal_day_budget)
+    subject = Timers(design).subject
     cells = []
     for column, of_seeds in enumerate(seeds_by_fault, start=1):
-        worst = max(of_seeds, key=lambda each: severity(each.cell))
+        worst = of_all_seeds(of_seeds)
         cell = worst.cell
+        add_normal_day(cell, normal_day)
         if worst.experiment_toml:
             # The numbers keep names apart that differ only in case or in characters that no file name can have.
             cell["file"] = f"{number}-{safe_name(design.name)}-{column}-{safe_name(cell['fault'])}.toml"
@@ -167,10 +195,10 @@ def _row(
         "name": design.name,
         "pattern": design.experiment.system.subject,
         "verdict": max((cell["verdict"] for cell in cells), key=VERDICTS_FROM_BEST.index),
-        "nodes": None,
-        "write_latency": None,
+        "nodes": len(subject.nodes),
+        "write_latency": normal_day.write_latency,
         "operator_delay_s": design.operator_delay_s,
-        "has_transactions": catalogue().load_pattern(design.experiment.system.subject).vulnerable_step is not None,
+        "has_transactions": subject.pattern.vulnerable_step is not None,
         "commits_first": first_service_of(design.data),
         "cells": cells,
         "year": year_of(review.faults, [[each.cell for each in of_seeds] for of_seeds in seeds_by_fault]),

@@ -1,69 +1,73 @@
-"""One design under one fault with one seed, as a job for a worker: it chooses the runs, and fills in the cell."""
+"""Fills in a cell: for one seed as a job for a worker, and then for all the seeds that it needs."""
 
 import math
-from dataclasses import dataclass, replace
+from collections.abc import Sequence
 from typing import NamedTuple
 
-from chaosctl.experiment.review import Design, YearlyFault
+from chaosctl.analysis.metrics.demand import Slice
+from chaosctl.analysis.verdict.permanent_damage import permanent_damage
+from chaosctl.experiment.timeouts import TIMEOUTS_IN_A_ROW
 from chaosctl.recording.files.verdict_document import Verdict
-from chaosctl.runner.subjects import subject_of
-from chaosctl.search.review.document import Estimate, Harm, ReviewCell
-from chaosctl.search.review.long_times import Gaps, LongTimes
-from chaosctl.search.review.outcome import RealOutcome
-from chaosctl.search.review.projection import ValueRange, gaps_to_simulate
-from chaosctl.search.review.short_run import ShortRun
-from chaosctl.support.errors import BadInput, RunError
+from chaosctl.search.review.document import DOWNTIME, Estimate, Harm, ReviewCell
+from chaosctl.search.review.outcome import Bounds, Outcome
+from chaosctl.search.review.rulings import Ruling, failed_checks, ruling_on
+from chaosctl.search.review.runs import run_of
+from chaosctl.search.review.schedule import Schedule, downtime_limit_s
+from chaosctl.search.review.year import severity
 
-MAX_RUN_S = 1200
-"""It bounds only the cost. A cell whose timers need a longer run is unknown."""
+SEEDS_FOR_RANGE = 5
+"""The median of all draws lies within the range of five with a probability of 94 %."""
 
-
-@dataclass(frozen=True)
-class CellJob:
-    """One seed of one cell."""
-
-    design: Design
-    fault: YearlyFault
-    seed: int
+SEEDS_FOR_TICK = 20
+"""Twenty seeds miss a failure of every fourth one with a probability of 0.3 %, and five with one of 24 %."""
 
 
 class FilledCell(NamedTuple):
-    """The result of a job. The cell does not name its file yet."""
+    """The result of one seed. The cell does not name its file yet."""
 
     cell: ReviewCell
     experiment_toml: str = ""
-    """The run that shows the cell best, or "" if there was none."""
-    is_error: bool = False
+    """The run behind the cell, or "" if there was none."""
+    seeds_needed: int = 1
+    """How many seeds the cell needs if none of them fails."""
 
 
-class _TooLongError(Exception):
-    """A run would exceed MAX_RUN_S."""
+def fill_cell(schedule: Schedule) -> FilledCell:
+    """Simulate one seed of a cell. Raises RunError or BadInput if a run cannot be carried out."""
+    outcome, ruling = run_of(schedule)
+    cell = empty_cell(schedule, ruling)
+    if outcome is None:
+        return FilledCell(cell)
+    schedule = outcome.schedule
+    cell["failed_checks"] = failed_checks(outcome)
+    for judged in outcome.verdict.thresholds:
+        result = ruling_on(judged, outcome).result.value
+        cell["thresholds"].append({"text": judged.text or judged.metric, "metric": judged.metric, "result": result})
+    cell["harms"] = [_harm_of(name, outcome) for name in outcome.harms]
+    cell["failing_share"] = outcome.failing_share
+    cell["is_partial_outage"] = outcome.failing_share > 0 and not any(map(outcome.stays_down, outcome.regions))
+    cell["bad_minutes"] = _estimate_of(outcome.bad_minutes)
+    cell["lost_writes"] = _estimate_of(outcome.lost_writes)
+    cell["rpo_s"] = _estimate_of(outcome.rpo_s) if outcome.rpo_s else None
+    cell["loses_all_data"] = outcome.loses_all_data
+    cell["permanent_damage"] = permanent_damage(outcome.recording, outcome.verdict)
+    cell["operator_command"] = schedule.command.command if schedule.command else ""
+    cell["simulated_s"] = [schedule.length_s]
+    cell["skipped_s"] = schedule.skipped_s
+    return FilledCell(cell, schedule.experiment_toml(), _seeds_needed(outcome))
 
 
-def fill_cell(job: CellJob) -> FilledCell:
-    """Simulate the runs of a cell, and project them. A cell whose runs cannot be carried out is unknown."""
-    job.design.experiment.code.activate()
-    try:
-        outcome = _Runs(job).outcome()
-    except _TooLongError:
-        why = f"An interval, a retry or a timeout is so long that a run would take over {MAX_RUN_S // 60} minutes."
-        return FilledCell(unknown_cell(job, why))
-    except (BadInput, RunError) as error:
-        return FilledCell(unknown_cell(job, str(error)), is_error=True)
-    return FilledCell(_cell_of(job, outcome), outcome.times.experiment_toml(_most_telling(outcome)))
-
-
-def unknown_cell(job: CellJob, why: str) -> ReviewCell:
-    """Return a cell that was not simulated."""
+def empty_cell(schedule: Schedule, ruling: Ruling) -> ReviewCell:
+    """Return a cell without figures."""
     return {
-        "design": job.design.name,
-        "fault": job.fault.name,
-        "verdict": "unknown",
-        "why": why,
-        "option": "",
-        "advice": "",
+        "design": schedule.design.name,
+        "fault": schedule.fault.name,
+        "verdict": ruling.result.value,
+        "why": ruling.why,
+        "option": ruling.option,
+        "advice": ruling.advice if ruling.result == Verdict.UNKNOWN else "",
         "seeds": 1,
-        "failed_seeds": 0,
+        "failed_seeds": int(ruling.result == Verdict.FAIL),
         "failed_checks": [],
         "thresholds": [],
         "harms": [],
@@ -77,111 +81,72 @@ def unknown_cell(job: CellJob, why: str) -> ReviewCell:
         "operator_command": "",
         "simulated_s": [],
         "skipped_s": 0.0,
-        "seed": job.seed,
+        "seed": schedule.seed,
         "file": "",
         "command": "",
         "run": "",
     }
 
 
-class _Runs:
-    """Chooses the runs of one job, and simulates each only once."""
-
-    def __init__(self, job: CellJob) -> None:
-        self._job = job
-        self._by_toml: dict[str, ShortRun] = {}
-
-    def outcome(self) -> RealOutcome:
-        """Return what the runs show. If that leaves a doubt, try once more with runs that are twice as long."""
-        times = self._with_operator(self._aimed(LongTimes.of(self._job.design, self._job.fault)))
-        outcome = self._outcome_with(times, times.shortest_gap_s)
-        if outcome.needs_longer_runs and not outcome.failed_checks:
-            return self._outcome_with(times, 2 * times.shortest_gap_s)
-        return outcome
-
-    def _outcome_with(self, times: LongTimes, length_s: float) -> RealOutcome:
-        all_gaps = gaps_to_simulate(times.real_gaps, length_s, has_long_options=bool(times.long_options_s))
-        if times.duration_s(all_gaps[-1]) > MAX_RUN_S:
-            raise _TooLongError
-        return RealOutcome(times, {gaps: self._run(times, gaps) for gaps in all_gaps})
-
-    def _aimed(self, times: LongTimes) -> LongTimes:
-        """Let the fault catch a transaction halfway. Under real load it always would, but not at our low rate."""
-        if times.pattern.vulnerable_step is None or "when" in times.fault.keys:
-            return times
-        return replace(times, trigger=self._run(times, times.gaps_of_at_most(times.settling_s)).trigger)
-
-    def _with_operator(self, times: LongTimes) -> LongTimes:
-        """Add the first of the pattern's commands that brings back a region which would otherwise stay down."""
-        delay_s = times.design.operator_delay_s
-        if delay_s is None or delay_s >= times.fault.duration_s:
-            return times
-        # An outage that lasts until the first long time after the delay is still going on when the operator comes.
-        next_time_s = min(time_s for time_s in times.real_times_s if time_s > delay_s)
-        down_count = self._count_regions_down(times, next_time_s)
-        if not down_count:
-            return times
-        for command in times.pattern.outage_commands(subject_of(times.design.experiment).placement):
-            if self._count_regions_down(times.with_command(command), next_time_s) < down_count:
-                return times.with_command(command)
-        return times
-
-    def _count_regions_down(self, times: LongTimes, until_real_s: float) -> int:
-        gaps = times.gaps_of_at_most(times.shortest_gap_s)
-        return len(self._run(times, gaps).regions_down_for(times.shortened_s(until_real_s, gaps)))
-
-    def _run(self, times: LongTimes, gaps: Gaps) -> ShortRun:
-        if times.duration_s(gaps) > MAX_RUN_S:
-            raise _TooLongError
-        toml = times.experiment_toml(gaps)
-        if toml not in self._by_toml:
-            self._by_toml[toml] = ShortRun.simulate(times, gaps, self._job.seed)
-        return self._by_toml[toml]
-
-
-def _most_telling(outcome: RealOutcome) -> Gaps:
-    """Return the gaps of the longest run that has failed a check, or else of the longest that has the worst verdict."""
-
-    def rank(gaps: Gaps) -> tuple[bool, bool, float]:
-        run = outcome.runs[gaps]
-        return bool(run.checks_with(Verdict.FAIL)), run.verdict.verdict != Verdict.PASS, sum(gaps)
-
-    return max(outcome.runs, key=rank)
-
-
-def _cell_of(job: CellJob, outcome: RealOutcome) -> ReviewCell:
-    times, ruling = outcome.times, outcome.ruling
-    cell = unknown_cell(job, ruling.why)
-    cell["verdict"] = ruling.result.value
-    cell["failed_checks"] = outcome.failed_checks
-    for threshold, judged in outcome.thresholds:
-        text = threshold.text or threshold.metric
-        cell["thresholds"].append({"text": text, "metric": threshold.metric, "result": judged.result.value})
-    cell["harms"] = [_harm_of(name, outcome) for name in dict.fromkeys(key.name for key in outcome.harms)]
-    cell["failing_share"] = outcome.failing_share
-    cell["is_partial_outage"] = outcome.is_partial_outage
-    cell["bad_minutes"] = _estimate_of(outcome.bad_minutes)
-    cell["lost_writes"] = _estimate_of(outcome.lost_writes)
-    cell["operator_command"] = times.command.command if times.command else ""
-    cell["simulated_s"] = sorted({times.fault_length_s(gaps) for gaps in outcome.runs})
-    cell["skipped_s"] = job.fault.duration_s - cell["simulated_s"][-1]
-    return cell
-
-
-def _harm_of(name: str, outcome: RealOutcome) -> Harm:
-    worst = outcome.worst(name)
-    if worst is None:
-        return {"name": name, "seconds": None, "regions": [], "grows": False}
-    by_region = {key.region: harm for key, harm in outcome.harms.items() if key.name == name and harm}
-    regions = [region for region, harm in by_region.items() if harm.seconds.high >= worst.seconds.low]
-    if worst.grows:  # Without upper bounds, only this tells a region that stays down from one that does not.
-        regions = [region for region in regions if by_region[region].grows]
-    if len(regions) == len(by_region):
+def _harm_of(name: str, outcome: Outcome) -> Harm:
+    worst = outcome.harms[name]
+    regions = []
+    if name == DOWNTIME:
+        regions = [each for each in outcome.regions if outcome.downtime(Slice(region=each)).high >= worst.low]
+    if regions == outcome.regions:
         regions = []
-    return {"name": name, "seconds": _estimate_of(worst.seconds), "regions": regions, "grows": worst.grows}
+    grows = worst.high >= outcome.schedule.fault.duration_s
+    return {"name": name, "seconds": _estimate_of(worst), "regions": regions, "grows": grows}
 
 
-def _estimate_of(value: ValueRange | None) -> Estimate | None:
-    if value is None:
-        return None
+def _estimate_of(value: Bounds) -> Estimate:
     return {"low": round(value.low, 9), "high": None if math.isinf(value.high) else round(value.high, 9)}
+
+
+# Several seeds.
+
+
+def _seeds_needed(outcome: Outcome) -> int:
+    """Another seed may draw a longer timeout, or a leader that the fault hits. An operator's delay is not drawn."""
+    schedule, downtime = outcome.schedule, outcome.harms[DOWNTIME]
+    timeout_s = schedule.timers.longest_timeout_s
+    if schedule.command or any(map(outcome.stays_down, outcome.regions)):
+        return 1
+    if downtime.high + timeout_s > downtime_limit_s(schedule.design) > downtime.high:
+        return SEEDS_FOR_TICK
+    is_long = timeout_s > TIMEOUTS_IN_A_ROW * schedule.timeout_s
+    return SEEDS_FOR_RANGE if is_long and downtime.low > schedule.timeout_s else 1
+
+
+def seeds_to_reach(of_seeds: Sequence[FilledCell]) -> int:
+    """Return how many seeds a cell should have next. Once it cannot get a tick, it needs only a range."""
+    needed = max(each.seeds_needed for each in of_seeds)
+    if len(of_seeds) >= SEEDS_FOR_RANGE and all(each.cell["verdict"] == "pass" for each in of_seeds):
+        return needed
+    return min(needed, SEEDS_FOR_RANGE)
+
+
+def of_all_seeds(of_seeds: Sequence[FilledCell]) -> FilledCell:
+    """Return the worst seed, with estimates that cover all seeds."""
+    worst = max(of_seeds, key=lambda each: severity(each.cell))
+    cells = [each.cell for each in of_seeds]
+    cell = worst.cell.copy()
+    cell["seeds"] = len(cells)
+    cell["failed_seeds"] = sum(each["failed_seeds"] for each in cells)
+    cell["simulated_s"] = sorted({length_s for each in cells for length_s in each["simulated_s"]})
+    for key in ("bad_minutes", "lost_writes", "rpo_s"):
+        cell[key] = _covering([each[key] for each in cells])
+    cell["harms"] = []
+    harms = [harm for each in cells for harm in each["harms"]]
+    for harm in worst.cell["harms"]:
+        seconds = _covering([each["seconds"] for each in harms if each["name"] == harm["name"]])
+        cell["harms"].append({**harm, "seconds": seconds})
+    return worst._replace(cell=cell)
+
+
+def _covering(estimates: Sequence[Estimate | None]) -> Estimate | None:
+    known = [each for each in estimates if each]
+    if not known:
+        return None
+    highs = [each["high"] for each in known if each["high"] is not None]
+    return {"low": min(each["low"] for each in known), "high": max(highs) if len(highs) == len(estimates) else None}

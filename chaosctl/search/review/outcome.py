@@ -1,265 +1,220 @@
-"""What one occurrence of a fault costs a design at the real length, and whether that meets the budget.
+"""What one occurrence of a fault costs at its real length and rate, as a pure function of one run.
 
-This is a pure function of the short runs. Times are projected (projection.py), and counts follow from times and rates,
-because a line through the counts themselves would magnify their noise.
+If the run is steady at its end, the skipped rest of the fault counts like its window. If it is not, the run proves only
+lower bounds.
 """
 
 import math
-from collections.abc import Iterator, Mapping
 from functools import cached_property
-from itertools import accumulate
+from operator import attrgetter
 from typing import NamedTuple
 
-from chaosctl.analysis.verdict.thresholds import threshold_of
-from chaosctl.experiment.model import Threshold
-from chaosctl.recording.files.verdict_document import ThresholdResult, Verdict
-from chaosctl.search.review.document import LOSS_TIME
-from chaosctl.search.review.long_times import Gaps, LongTimes
-from chaosctl.search.review.projection import ProjectedTime, ValueRange, covering, project
-from chaosctl.search.review.short_run import DOWNTIME, LASTING_METRICS, HarmKey, ShortRun
-from chaosctl.search.statistics import ALPHA
+from chaosctl.analysis.facts.phases import Phases
+from chaosctl.analysis.metrics import measure
+from chaosctl.analysis.metrics.consistency import lost_writes
+from chaosctl.analysis.metrics.demand import Slice
+from chaosctl.analysis.metrics.outage_estimate import OutageEstimate
+from chaosctl.analysis.metrics.outages import outages_of
+from chaosctl.analysis.metrics.recovery_point import RecoveryPoint, SkippedTime, recovery_point_of
+from chaosctl.analysis.verdict.inconclusive import coverage_gaps
+from chaosctl.recording.calls import Call, workload_calls
+from chaosctl.runner.result import RunResult
+from chaosctl.search.review.document import DOWNTIME
+from chaosctl.search.review.schedule import Schedule
+from chaosctl.search.statistics import ALPHA, signed_rank_p_value
+from chaosctl.support.grouping import grouped
+from chaosctl.support.units import NS_PER_S, to_ns
 
-LOST_WRITES = "lost-writes"
+WAITS = ("in-doubt-time", "convergence-time", "lock-hold-time")
+"""The metrics besides downtime that measure the longest of some waits, each of which a fault can prolong."""
 
 SLOWING_ALPHA = ALPHA / 50
-"""The significance level of one cell, such that chance makes at most 5 % of the tables with 50 cells unknown."""
+"""The significance level of one cell, such that chance repeats a run in at most 5 % of the tables with 50 cells."""
+
+SIGMAS = 3
+"""A count from a sample is given with this many standard deviations, which cover 99.7 % of all samples."""
 
 
-class Ruling(NamedTuple):
-    """The result of one check, threshold or other condition, with a sentence on why it is not a pass."""
+class Bounds(NamedTuple):
+    """The least and the most that a value may be. `high` is infinite for a lower bound."""
 
-    result: Verdict
-    why: str = ""
-
-
-class _Stretch(NamedTuple):
-    """A gap during the fault."""
-
-    skipped_s: float
-    """By how much it is longer in reality than in the longest run."""
-    failing_share: float
-    is_partial_outage: bool
-    slowing_p_value: float
+    low: float
+    high: float
 
 
-class RealOutcome:
-    """The harms of a cell at its real length. `runs` are those of `gaps_to_simulate`, in that order."""
+class Outcome:
+    """The harms of one run, at the real length of its fault."""
 
-    def __init__(self, times: LongTimes, runs: Mapping[Gaps, ShortRun]) -> None:
-        self.times = times
-        self.runs = runs
-        *_, self._longest_gaps = runs
-        self._longest_run = runs[self._longest_gaps]
-        self.is_projected = self._longest_gaps != times.real_gaps
-        rate = times.design.experiment.rate
-        assert rate, "every design of a review has a rate"
-        self._rate = rate
+    def __init__(self, schedule: Schedule, run: RunResult) -> None:
+        self.schedule = schedule
+        self.verdict = run.verdict
+        self.recording = run.recording
+        self.gaps = coverage_gaps(run.recording)
+        self.faults = Phases.of(run.recording).faults
+        self._start_ns = self.faults[0].start_ns if self.faults else to_ns(schedule.start_s)
+        until_ns = self._start_ns + to_ns(schedule.length_s - schedule.timeout_s)
+        self._window = max(self._start_ns, until_ns - to_ns(schedule.window_s)), until_ns
+        # Earlier requests may have failed because no leader was elected yet.
+        self._calls = [call for call in workload_calls(run.recording) if call.ended_ns > self._start_ns]
+        self._steady_calls = [call for call in self._calls if self._is_in_window(call.due_ns)]
+
+    def _is_in_window(self, time_ns: int) -> bool:
+        return self._window[0] <= time_ns < self._window[1]
+
+    # Whether the window stands for the rest.
+
+    @cached_property
+    def is_conclusive(self) -> bool:
+        """Whether the run shows the whole fault at the full rate, or stands for it. A thin load can hide a queue."""
+        schedule = self.schedule
+        if not schedule.saves_work:
+            return True
+        if "cpu" in schedule.design.data or schedule.injected.may_worsen_with_time():
+            return False
+        return self._fails_evenly() and not self._is_slowing() and not self._has_late_outage()
+
+    def _fails_evenly(self) -> bool:
+        """Return whether both halves of the window have the same ratio of failures, as far as chance allows."""
+        half = len(self._steady_calls) // 2
+        if not half:
+            return False
+        early, late = _failing_share(self._steady_calls[:half]), _failing_share(self._steady_calls[half:])
+        mean = (early + late) / 2
+        return abs(early - late) <= SIGMAS * math.sqrt(2 * mean * (1 - mean) / half)
+
+    def _is_slowing(self) -> bool:
+        """Return whether successes take longer in the second half of the window, as behind a queue that grows."""
+        successes = [call for call in self._steady_calls if call.is_in_time]
+        rises_ns = []
+        for calls in grouped(successes, attrgetter("kind", "home", "region")).values():
+            half = len(calls) // 2
+            rises_ns += [calls[index + half].latency_ns - calls[index].latency_ns for index in range(half)]
+        return signed_rank_p_value(rises_ns) <= SLOWING_ALPHA
+
+    def _has_late_outage(self) -> bool:
+        """Return whether an outage began after every timer had fired once. It may recur, as when leaders flap."""
+        schedule, timers = self.schedule, self.schedule.timers
+        calm_ns = self._start_ns + to_ns(schedule.operator_s + timers.lag_s + timers.longest_s + schedule.timeout_s)
+        outages = [outage for region in self.regions for outage in self._outages(Slice(region=region))]
+        return any(each.is_proven and calm_ns < each.earliest_start_ns < self._window[1] for each in outages)
+
+    @property
+    def _added_s(self) -> float:
+        return self.schedule.skipped_s if self.is_conclusive else 0
+
+    def _proven(self, low: float, high: float) -> Bounds:
+        return Bounds(low, high if self.is_conclusive and not self.gaps else math.inf)
 
     # Times.
 
-    @cached_property
-    def harms(self) -> dict[HarmKey, ProjectedTime | None]:
-        """Each harm that any run has measured. It is None if the runs do not agree."""
-        keys: dict[HarmKey, None] = {}
-        for run in self.runs.values():
-            keys |= dict.fromkeys(run.harms)
-        return {key: self._project(key.name, [run.harms.get(key) for run in self.runs.values()]) for key in keys}
+    @property
+    def regions(self) -> list[str]:
+        """The regions that have clients, or "" for all clients."""
+        return list(dict.fromkeys(self.schedule.design.experiment.workload.regions)) or [""]
 
-    def worst(self, name: str) -> ProjectedTime | None:
-        """Return a harm for its worst region, or None if it is unknown for any."""
-        by_region = [harm for key, harm in self.harms.items() if key.name == name]
-        known = [harm for harm in by_region if harm]
-        if not known or len(known) < len(by_region):
-            return None
-        seconds = ValueRange(max(each.seconds.low for each in known), max(each.seconds.high for each in known))
-        return ProjectedTime(seconds, grows=any(each.grows for each in known))
+    def _outages(self, clients: Slice) -> list[OutageEstimate]:
+        return outages_of(self.recording).counted_for_slice(clients)
 
-    def _project(self, name: str, measured: list[ValueRange | None]) -> ProjectedTime | None:
-        by_gaps = {gaps: each for gaps, each in zip(self.runs, measured, strict=True) if each}
-        if len(by_gaps) < len(self.runs):
-            return None
-        if self.is_projected and name not in (DOWNTIME, LOSS_TIME):
-            # A wait of the nodes is exact for its run, so it has no bounds that allow for another run.
-            by_gaps = {gaps: each.widened(self.times.retry_tolerance_s) for gaps, each in by_gaps.items()}
-        projected = project(by_gaps, self.times.real_gaps)
-        if projected is None:
-            return None
-        if not self.is_projected:
-            projected = projected._replace(grows=projected.seconds.high >= self.times.fault.duration_s)
-        return projected._replace(seconds=self._as_far_as_proven(projected.seconds))
+    def _lasts(self, outage: OutageEstimate) -> bool:
+        """Return whether an outage fills the window: requests failed in it, and none succeeded."""
+        since_ns, until_ns = self._window
+        has_failures = any(call.ended_ns > since_ns for call in outage.missed)
+        return has_failures and outage.earliest_start_ns <= since_ns and until_ns <= outage.latest_end_ns
 
-    def _as_far_as_proven(self, value: ValueRange) -> ValueRange:
-        return value.without_upper_bound() if self._why_only_lower_bounds else value
+    def stays_down(self, region: str) -> bool:
+        """Return whether a region may still be down when the fault of this run ends."""
+        outages = self._outages(Slice(region=region))
+        return any(each.is_proven and each.start_ns <= self._window[1] <= each.latest_end_ns for each in outages)
+
+    def downtime(self, clients: Slice) -> Bounds:
+        lows_s, highs_s = [0.0], []
+        for outage in self._outages(clients):
+            added_s = self._added_s if self._lasts(outage) else 0
+            lows_s.append(outage.proven_s + added_s)
+            highs_s.append(math.inf if outage.is_open else outage.gap_s + added_s)
+        return self._proven(max(lows_s), max(highs_s, default=math.inf))
 
     @cached_property
-    def _why_only_lower_bounds(self) -> str:
-        for run in self.runs.values():
-            if run.why_untested:
-                return run.why_untested
-        if self.is_projected and self.times.may_worsen_unseen:
-            return "Short runs prove no limit here, because a queue may fill, or a rare event come, much later."
-        if self._is_slowing(SLOWING_ALPHA):
-            return "Requests became ever slower during the fault, so they may time out later."
-        return ""
+    def waits(self) -> dict[str, Bounds]:
+        """The other waits of a transaction or of the budget. One that outlasts every reaction ends with the fault."""
+        timers = self.schedule.timers
+        in_budget = {threshold.metric for threshold in self.verdict.thresholds}
+        names = [name for name in WAITS if timers.subject.pattern.vulnerable_step or name in in_budget]
+        metrics = measure(self.recording, names)
+        waits = {}
+        for name in names:
+            measured = metrics.find(name)
+            if measured is None or measured.value is None:
+                continue
+            low_s, high_s = measured.ends[0], math.inf if measured.is_lower_bound else measured.ends[1] or 0
+            reaction_s = self.schedule.operator_s + timers.reaction_s
+            retry_s = timers.subject.timeouts.retry_tolerance_s  # The repair falls at another point between retries.
+            if self._added_s and low_s >= reaction_s:
+                low_s += max(0, self._added_s - retry_s)
+            if self._added_s and high_s >= reaction_s:
+                high_s += self._added_s + retry_s
+            waits[name] = self._proven(low_s, high_s)
+        return waits
 
-    def _is_slowing(self, alpha: float) -> bool:
-        """Return whether the latency kept rising in a gap that we have shortened, as behind a queue that grows."""
-        return any(stretch.skipped_s and stretch.slowing_p_value <= alpha for stretch in self._stretches)
+    @cached_property
+    def _recovery_point(self) -> RecoveryPoint | None:
+        return recovery_point_of(self.recording, SkippedTime(self._window, self._added_s))
 
     @property
-    def needs_longer_runs(self) -> bool:
-        """Whether the runs disagree, or hint at a rising latency that they are too short to prove."""
-        return None in self.harms.values() or (self._is_slowing(ALPHA) and not self._why_only_lower_bounds)
+    def rpo_s(self) -> Bounds | None:
+        """None if the workload cannot show a lost write."""
+        return self._recovery_point and self._proven(self._recovery_point.low_s, self._recovery_point.high_s)
+
+    @property
+    def loses_all_data(self) -> bool:
+        return self._recovery_point is not None and self._recovery_point.is_all_data
 
     # Counts.
 
+    def _weight(self, time_ns: int) -> float:
+        """Return for how many real requests one at this time stands."""
+        weight = self.schedule.weight(time_ns / NS_PER_S)
+        if self._is_in_window(time_ns) and self._steady_calls:
+            return weight + self._added_s * self.schedule.rate / len(self._steady_calls)
+        return weight
+
     @property
     def failing_share(self) -> float:
-        return max(stretch.failing_share for stretch in self._stretches)
+        return _failing_share(self._steady_calls)
 
     @property
-    def is_partial_outage(self) -> bool:
-        return any(stretch.is_partial_outage for stretch in self._stretches)
-
-    @property
-    def bad_minutes(self) -> ValueRange | None:
-        """The failed requests, divided by the requests of a minute. An unknown outage fails an unknown number."""
-        downtime = self.worst(DOWNTIME)
-        if downtime is None:
-            return None
-        simulated_s = sum(request.has_failed for request in self._longest_run.requests) / self._rate
-        minutes = (simulated_s + sum(each.failing_share * each.skipped_s for each in self._stretches)) / 60
-        return ValueRange(minutes, math.inf if math.isinf(downtime.seconds.high) else minutes)
+    def bad_minutes(self) -> Bounds:
+        """The failed requests, divided by those of a minute. Where only some fail, the window is a sample of them."""
+        failed_s = sum(self._weight(call.due_ns) for call in self._calls if not call.is_in_time) / self.schedule.rate
+        variance = 0.0
+        for calls in grouped(self._steady_calls, attrgetter("home", "region")).values():
+            variance += len(calls) * _failing_share(calls) * (1 - _failing_share(calls))
+        error_s = self._added_s * SIGMAS * math.sqrt(variance) / max(1, len(self._steady_calls))
+        return self._proven(max(0, failed_s - error_s) / 60, (failed_s + error_s) / 60)
 
     @cached_property
-    def _stretches(self) -> list[_Stretch]:
-        """In the time that we skip, requests fail as they did in the second half of that gap.
-
-        By then the system has reacted to the start of the gap. The last requests are left out, because they may have
-        waited for its end.
-        """
-        run, gaps = self._longest_run, self._longest_gaps
-        timeout_s = self.times.design.experiment.workload.timeout
-        stretches = []
-        for end_s, gap_s, real_gap_s in zip(accumulate(gaps), gaps, self.times.real_gaps, strict=True):
-            steady_s = gap_s / 2 - timeout_s
-            share = run.failing_share(end_s - gap_s / 2, end_s - timeout_s)
-            is_partial_outage = share > 0 and not run.regions_down_for(steady_s)
-            slowing_p_value = run.slowing_p_value(end_s - gap_s + self.times.settling_s, end_s - timeout_s)
-            stretches.append(_Stretch(real_gap_s - gap_s, share, is_partial_outage, slowing_p_value))
-        return stretches[: self.times.real_times_s.index(self.times.fault.duration_s) + 1]
-
-    @property
-    def lost_writes(self) -> ValueRange | None:
-        """The likely number of lost writes, at the mean rate at which the runs have lost them."""
-        loss_time = self.worst(LOSS_TIME)
-        if loss_time is None or not (self.is_projected and loss_time.grows):
-            return self._possible_lost_writes
-        counts = [run.lost_writes.low - 1 for run in self.runs.values()]  # The first loss only begins the time.
-        spans_s = [run.harms[HarmKey(LOSS_TIME)].low for run in self.runs.values()]
-        count = round(sum(counts) / sum(spans_s) * loss_time.seconds.low)
-        return self._as_far_as_proven(ValueRange(count, count))
-
-    @property
-    def _possible_lost_writes(self) -> ValueRange | None:
-        """The bounds by which a threshold is judged. At most, every request within the time of the losses is lost."""
-        loss_time = self.worst(LOSS_TIME)
-        if loss_time is None:
-            return None
-        counted = covering([run.lost_writes for run in self.runs.values()])
-        if any(run.checks_with(Verdict.UNKNOWN) for run in self.runs.values()):  # It may have missed a loss.
-            counted = counted.without_upper_bound()
-        if not self.is_projected:
-            return self._as_far_as_proven(counted)
-        if math.isinf(loss_time.seconds.high):
-            return counted.without_upper_bound()
-        if not loss_time.grows:
-            return counted
-        losses_per_s = []
-        for run in self.runs.values():
-            if run.lost_writes.low:
-                losses_per_s.append(run.lost_writes.low / run.harms[HarmKey(LOSS_TIME)].high)
-        return ValueRange(min(losses_per_s) * loss_time.seconds.low, self._rate * loss_time.seconds.high)
-
-    # The verdict.
-
-    @property
-    def failed_checks(self) -> list[str]:
-        names: dict[str, None] = {}
-        for run in self.runs.values():
-            names |= dict.fromkeys(run.checks_with(Verdict.FAIL))
-        return list(names)
+    def lost_writes(self) -> Bounds:
+        losses = lost_writes(self.recording)
+        weights = [self._weight(write.time_ns) for write in losses.writes]
+        error = SIGMAS * math.sqrt(sum(weight * (weight - 1) for weight in weights))
+        low = max(losses.lost_count, math.floor(sum(weights) - error))
+        if self.loses_all_data or losses.perhaps_count is None or (losses.unidentified and self.schedule.saves_work):
+            return Bounds(low, math.inf)
+        perhaps = losses.perhaps_count * max(weights, default=self.schedule.rate / self.schedule.thin_rate)
+        return self._proven(low, math.ceil(sum(weights) + losses.unidentified + error + perhaps))
 
     @cached_property
-    def thresholds(self) -> list[tuple[Threshold, Ruling]]:
-        """Each threshold of the budget, with its result at the real length."""
-        results_by_threshold = zip(*(run.verdict.thresholds for run in self.runs.values()), strict=True)
-        return [(threshold_of(results[0]), self._judge_threshold(results)) for results in results_by_threshold]
+    def harms(self) -> dict[str, Bounds]:
+        """The downtime of the worst region, and the other waits."""
+        return {DOWNTIME: self.worst_downtime(Slice()), **self.waits}
 
-    @property
-    def ruling(self) -> Ruling:
-        """The worst result of all, with the first reason for it."""
-        rulings = list(self._rulings())
-        worst = Verdict.worst([each.result for each in rulings])
-        return next((each for each in rulings if each.result == worst), Ruling(Verdict.PASS))
-
-    def _rulings(self) -> Iterator[Ruling]:
-        if self._why_only_lower_bounds:
-            yield Ruling(Verdict.UNKNOWN, self._why_only_lower_bounds)
-        for run in self.runs.values():
-            for name, check in run.verdict.checks.items():
-                if check.result != Verdict.PASS:
-                    yield Ruling(check.result, f"{name}: {check.claim}")
-        for _threshold, ruling in self.thresholds:
-            yield ruling
-        for key, harm in self.harms.items():
-            if harm is None:
-                yield Ruling(Verdict.UNKNOWN, f"The runs do not agree on how {key.name} grows with the fault.")
-            elif math.isinf(harm.seconds.high):
-                yield Ruling(Verdict.UNKNOWN, f"The runs show only a lower bound of {key.name}.")
-
-    def _judge_threshold(self, results: tuple[ThresholdResult, ...]) -> Ruling:
-        threshold = threshold_of(results[0])
-        name = threshold.text or threshold.metric
-        value = self._real_value(threshold, results)
-        minimum, maximum = threshold.allowed
-        if value and (value.low > maximum or value.high < minimum):
-            return Ruling(Verdict.FAIL, f"{name} is not met.")
-        if not self.is_projected:
-            return Ruling(results[0].result, "" if results[0].result == Verdict.PASS else f"{name}: {results[0].claim}")
-        if value is None and all(result.value is not None for result in results):
-            return Ruling(Verdict.UNKNOWN, f"{name}: the runs do not show its value at the real length.")
-        for result in results:
-            if result.result == Verdict.UNKNOWN:  # A run may know of more doubts than its bounds show.
-                return Ruling(Verdict.UNKNOWN, f"{name}: {result.claim}")
-        assert value, "a run without a value is unknown"
-        if value.low < minimum or value.high > maximum or _has_excess(results, maximum):
-            return Ruling(Verdict.UNKNOWN, f"{name}: the limit lies within the bounds of its value.")
-        return Ruling(Verdict.PASS)
-
-    def _real_value(self, threshold: Threshold, results: tuple[ThresholdResult, ...]) -> ValueRange | None:
-        """Return the value that a threshold limits at the real length, or None if the runs do not show it."""
-        measured = [_range_of(result) for result in results]
-        selectors = (threshold.side, threshold.region, threshold.fault, threshold.f, threshold.type)
-        covers_all = threshold.phase == "all" and not any(selectors)
-        if threshold.metric in LASTING_METRICS:
-            projected = self.worst(threshold.metric) if covers_all else self._project(threshold.metric, measured)
-            return projected.seconds if projected else None
-        if threshold.metric == LOST_WRITES and covers_all and all(measured):
-            return self._possible_lost_writes
-        # Any other value is known only if the length of the fault makes no difference to it.
-        if measured[0] and len(set(measured)) == 1:
-            return self._as_far_as_proven(measured[0])
-        return None
+    def worst_downtime(self, clients: Slice) -> Bounds:
+        """Return the downtime of these clients in their worst region, unless they are selected by their place."""
+        if clients.region or clients.side or clients.node:
+            return self.downtime(clients)
+        by_region = [self.downtime(clients._replace(region=region)) for region in self.regions]
+        return Bounds(max(each.low for each in by_region), max(each.high for each in by_region))
 
 
-def _has_excess(results: tuple[ThresholdResult, ...], maximum: float) -> bool:
-    """Return whether a short run was above the limit already."""
-    return any(result.result == Verdict.FAIL and (result.value or 0) > maximum for result in results)
-
-
-def _range_of(result: ThresholdResult) -> ValueRange | None:
-    if result.value is None:
-        return None
-    low, high = result.bounds or (result.value, result.value)
-    return ValueRange(low, math.inf if result.is_lower_bound else high)
+def _failing_share(calls: list[Call]) -> float:
+    return sum(not call.is_in_time for call in calls) / len(calls) if calls else 0.0

@@ -1,0 +1,67 @@
+"""What a design costs without a fault, from one short run at the full rate."""
+
+from copy import deepcopy
+from typing import NamedTuple, Self
+
+from chaosctl.analysis.verdict.normal_day import judge_normal_day, write_latency
+from chaosctl.analysis.verdict.thresholds import without_result
+from chaosctl.experiment.model import GENERATED, Threshold
+from chaosctl.experiment.review import Design
+from chaosctl.experiment.toml.dump import dump_tables
+from chaosctl.recording.files.verdict_document import ThresholdResult, Verdict
+from chaosctl.runner.search_runs import record_in_memory
+from chaosctl.search.review.document import ReviewCell, WriteLatency
+from chaosctl.search.review.schedule import BEFORE_S, region_count, stages, time_text
+from chaosctl.search.review.timers import Timers
+from chaosctl.search.seed_job import SeedJob, plan_of
+
+REQUESTS = 200
+"""In each region. Half of them are writes in most workloads, and a 99th percentile needs a hundred."""
+
+
+class NormalDayJob(NamedTuple):
+    """A design, with the thresholds "before faults"."""
+
+    design: Design
+    budget: list[Threshold]
+    seed: int
+
+
+class NormalDay(NamedTuple):
+    """The result of that job."""
+
+    write_latency: WriteLatency | None
+    thresholds: list[ThresholdResult]
+
+    @classmethod
+    def unmeasured(cls, budget: list[Threshold]) -> Self:
+        """Return the result of a job that has failed, or was interrupted."""
+        return cls(None, [without_result(threshold) for threshold in budget])
+
+
+def measure_normal_day(job: NormalDayJob) -> NormalDay:
+    """Simulate the design. Its load begins only when it has a leader, because a normal day has no first election."""
+    design, rate = job.design, job.design.experiment.rate
+    assert rate, "every design of a review has a rate"
+    start_s = BEFORE_S + Timers(design).warm_up_s
+    end_s = start_s + REQUESTS * region_count(design) / rate
+    data = deepcopy(design.data) | {"duration": time_text(end_s), "grace": "0s", "settle": "0s"}
+    data[GENERATED] = {"drawn_faults": True}  # Some keys of the design may need a fault otherwise.
+    data["workload"]["stages"] = [{"duration": "0s", "rate": 0}, *stages([(start_s, end_s)], 0, rate)]
+    recording = record_in_memory(plan_of(SeedJob(dump_tables(data), job.seed)), messages_wanted=False)
+
+    thresholds = judge_normal_day(job.budget, recording)
+    if latency := write_latency(recording):
+        return NormalDay({"p50_s": latency.p50_s, "p99_s": latency.p99_s, "region": latency.region}, thresholds)
+    return NormalDay(None, thresholds)
+
+
+def add_normal_day(cell: ReviewCell, day: NormalDay) -> None:
+    """Judge a cell by the thresholds "before faults" too, because the time before its fault is a normal day."""
+    for judged in day.thresholds:
+        name = judged.text or judged.metric
+        cell["thresholds"].append({"text": name, "metric": judged.metric, "result": judged.result.value})
+        if Verdict.worst([Verdict(cell["verdict"]), judged.result]) != cell["verdict"]:
+            cell["verdict"] = judged.result.value
+            cell["why"] = f"{name}: {judged.claim or 'The run without a fault did not finish.'}"
+            cell["option"], cell["advice"] = "", judged.advice

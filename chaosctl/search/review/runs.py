@@ -1,0 +1,93 @@
+"""Chooses the run that stands for one seed of a cell: it aims the fault, calls the operator, and resolves doubts."""
+
+from dataclasses import replace
+
+from chaosctl.analysis.facts.phases import Phases
+from chaosctl.analysis.metrics.vulnerable_step import trigger_for
+from chaosctl.experiment.values import duration_text
+from chaosctl.faults.node_faults import Operator
+from chaosctl.recording.event_types.consensus import CommandRejected
+from chaosctl.recording.events import events_of
+from chaosctl.recording.files.verdict_document import Verdict
+from chaosctl.runner.plan import Plan
+from chaosctl.runner.runtimes.event_loop import EventBudgetError
+from chaosctl.runner.search_runs import record_in_memory, simulate_once
+from chaosctl.search.review.outcome import Outcome
+from chaosctl.search.review.rulings import Ruling, rulings_of, worst_ruling
+from chaosctl.search.review.schedule import Schedule
+from chaosctl.search.review.timers import Timer
+from chaosctl.search.seed_job import SeedJob, plan_of
+
+MAX_EVENTS = 1_000_000
+"""The budget of one run, which takes about a minute. It bounds only the wait, and `--full-length` lifts it."""
+
+
+def run_of(schedule: Schedule) -> tuple[Outcome | None, Ruling]:
+    """Return the outcome of a seed and its ruling. There is no outcome if even a short run exceeds the budget."""
+    max_events = None if schedule.is_full else MAX_EVENTS
+    try:
+        outcome = _with_operator(_aimed(schedule, max_events), max_events)
+    except EventBudgetError:
+        return None, _over_budget(schedule, [])
+
+    ruling = worst_ruling(rulings_of(outcome))
+    is_in_doubt = ruling.result == Verdict.UNKNOWN or not outcome.is_conclusive
+    if not (is_in_doubt and outcome.schedule.saves_work) or outcome.gaps:
+        return outcome, ruling
+    try:
+        outcome = _simulate(replace(outcome.schedule, is_full=True), max_events)
+    except EventBudgetError:
+        too_long = _over_budget(schedule, [Timer(schedule.fault.duration_s, "faults.duration")])
+        return outcome, worst_ruling([too_long._replace(why=f"{ruling.why} {too_long.why}"), ruling])
+    return outcome, worst_ruling(rulings_of(outcome))
+
+
+def _plan(schedule: Schedule, max_events: int | None) -> Plan:
+    return replace(plan_of(SeedJob(schedule.experiment_toml(), schedule.seed)), max_events=max_events)
+
+
+def _simulate(schedule: Schedule, max_events: int | None) -> Outcome:
+    return Outcome(schedule, simulate_once(_plan(schedule, max_events)))
+
+
+def _aimed(schedule: Schedule, max_events: int | None) -> Schedule:
+    """Let the fault catch a transaction halfway. Under real load it always would, but not at a review's low rate."""
+    if schedule.timers.subject.pattern.vulnerable_step is None or "when" in schedule.fault.keys:
+        return schedule
+    plan = _plan(replace(schedule, is_full=False, at_most_s=schedule.timeout_s), max_events)
+    plan = replace(plan, experiment=plan.experiment.model_copy(update={"grace": 0, "settle": 0}))
+    recording = record_in_memory(plan, messages_wanted=False)
+    faults = Phases.of(recording).faults
+    return replace(schedule, trigger=trigger_for(faults[0].row, recording)) if faults else schedule
+
+
+def _with_operator(schedule: Schedule, max_events: int | None) -> Outcome:
+    """Return the run in which the operator, if a region is still down, sends the first command that a node accepts."""
+    delay_s = schedule.design.operator_delay_s
+    if delay_s is None or delay_s >= schedule.fault.duration_s:
+        return _simulate(schedule, max_events)
+    look = _simulate(replace(schedule, at_most_s=delay_s + schedule.timeout_s), max_events)
+    if look.schedule.length_s < delay_s and not look.is_conclusive:
+        look = _simulate(replace(look.schedule, is_full=True), max_events)
+    if any(map(look.stays_down, look.regions)):
+        subject = schedule.timers.subject
+        for command in subject.pattern.outage_commands(subject.placement):
+            outcome = _simulate(replace(schedule, command=command), max_events)
+            has_arrived = any(row.touched for row in outcome.recording.faults if isinstance(row.fault, Operator))
+            if has_arrived and not events_of(outcome.recording, CommandRejected):
+                return outcome
+    return look if look.schedule.length_s == schedule.length_s else _simulate(schedule, max_events)
+
+
+def _over_budget(schedule: Schedule, other_times: list[Timer]) -> Ruling:
+    """Name the two times whose ratio decides the number of events."""
+    operator = Timer(min(schedule.design.operator_delay_s or 0, schedule.fault.duration_s), "system.operator_delay")
+    longest = max([*schedule.timers.all, operator, *other_times])
+    periods = [each for each in schedule.timers.periods if each.seconds]
+    shortest = min([*periods, Timer(1 / schedule.rate, "workload.rate")])
+    why = (
+        f"A run needs over {MAX_EVENTS:,} events, because {longest.key} is {duration_text(longest.seconds)}, "
+        f"and {shortest.key} causes some every {duration_text(round(shortest.seconds, 6))}."
+    )
+    change = f"Raise {shortest.key}" if shortest in periods else f"Lower {shortest.key}"
+    return Ruling(Verdict.UNKNOWN, why, f"{change}, or wait for --full-length, which has no such limit.", shortest.key)

@@ -1,0 +1,184 @@
+"""When things happen in one run of a cell, written as an ordinary experiment file.
+
+No timer is shortened. A run saves work in two other ways: it ends the fault after a steady *window*, and between
+events it has a *thin* load, of which each request stands for several.
+
+    fault          |-------------- operator ------------- window --| the skipped rest
+    load    #......###....##.........###.......##........###########.......
+"""
+
+from copy import deepcopy
+from dataclasses import dataclass
+from functools import cached_property
+from random import Random
+
+from chaosctl.experiment.load import load
+from chaosctl.experiment.review import Design, YearlyFault
+from chaosctl.experiment.toml.dump import dump_tables
+from chaosctl.experiment.values import TomlTable, duration_text
+from chaosctl.faults.fault import Fault
+from chaosctl.node.pattern import OutageCommand
+from chaosctl.runner.catalogue import catalogue
+from chaosctl.search.review.document import DOWNTIME
+from chaosctl.search.review.timers import Timers
+from chaosctl.support.text import safe_name
+
+BEFORE_S, AFTER_S = 2, 3
+"""The full rate lasts this long before and after each event: two default timeouts of clients, and one to recover."""
+
+WINDOW_S, WINDOW_REQUESTS = 8, 80
+"""The window has at least these seconds, and these requests in each region. They show a queue that grows by 2 %."""
+
+THIN_FROM_S = 60
+"""A shorter run has the full rate throughout, because its events leave little to thin."""
+
+REQUESTS_PER_LIMIT = 16
+"""A thin load has this many within a limit on downtime, so that gaps between rarer operations stay below it too."""
+
+
+@dataclass(frozen=True)
+class Schedule:
+    """One design under one fault with one seed. Times count from the start of the run."""
+
+    design: Design
+    fault: YearlyFault
+    seed: int
+    is_full: bool = False
+    """Whether the run has the whole fault, and the full rate throughout."""
+    trigger: TomlTable | None = None
+    """The `when` that aims the fault at a transaction."""
+    command: OutageCommand | None = None
+    """What the operator does after the design's `operator_delay`."""
+    at_most_s: float = float("inf")
+    """Ends the fault early, in a run that only looks ahead."""
+
+    @cached_property
+    def injected(self) -> Fault:
+        table = self.fault.keys | {"duration": "1s"}  # Any length makes the table complete.
+        [injected] = load(dump_tables(self.design.data | {"faults": [table]}), catalogue()).faults
+        assert isinstance(injected, Fault), "the loader gives each table its kind"
+        return injected
+
+    @cached_property
+    def timers(self) -> Timers:
+        return Timers(self.design, self.injected.time_shift_s())
+
+    @property
+    def timeout_s(self) -> float:
+        return self.design.experiment.workload.timeout
+
+    @cached_property
+    def start_s(self) -> float:
+        """When the fault is due. The seed draws the point of each period at which it falls."""
+        return BEFORE_S + self.timers.warm_up_s + Random(self.seed).random() * self.timers.longest_s
+
+    @property
+    def operator_s(self) -> float:
+        """How long after the start of the fault the operator acts, or 0 if none does."""
+        return self.design.operator_delay_s if self.command and self.design.operator_delay_s else 0
+
+    @property
+    def window_s(self) -> float:
+        return max(WINDOW_S, WINDOW_REQUESTS * region_count(self.design) / self.rate)
+
+    @property
+    def length_s(self) -> float:
+        """How long the fault lasts. Its last requests may wait for the repair, so the window ends before them."""
+        enough_s = self.operator_s + self.timers.reaction_s + self.window_s + self.timeout_s
+        return min(self.fault.duration_s, self.at_most_s, float("inf") if self.is_full else round(enough_s, 3))
+
+    @property
+    def skipped_s(self) -> float:
+        return self.fault.duration_s - self.length_s
+
+    @property
+    def rate(self) -> float:
+        rate = self.design.experiment.rate
+        assert rate, "every design of a review has a rate"
+        return rate
+
+    @cached_property
+    def thin_rate(self) -> float:
+        if self.is_full or self.start_s + self.length_s < THIN_FROM_S:
+            return self.rate
+        return min(self.rate, max(region_count(self.design), REQUESTS_PER_LIMIT / downtime_limit_s(self.design)))
+
+    @property
+    def saves_work(self) -> bool:
+        return self.skipped_s > 0 or self.thin_rate < self.rate
+
+    @cached_property
+    def busy_spans(self) -> list[tuple[float, float]]:
+        """The disjoint times with the full rate, in order."""
+        end_s = self.start_s + self.length_s
+        events_s = {self.start_s - self.timers.lag_s}  # The oldest write that a failover can lose.
+        for cause_s in (self.start_s, self.start_s + self.operator_s):
+            events_s |= {cause_s, *(cause_s + timer.seconds for timer in self.timers.all)}
+        spans = [(each - BEFORE_S, each + AFTER_S) for each in events_s if each < end_s]
+        spans.append((max(self.start_s, end_s - self.timeout_s - self.window_s), end_s + AFTER_S))
+
+        merged = [(0.0, 0.0)]
+        for since_s, until_s in sorted(spans):
+            if since_s <= merged[-1][1]:
+                merged[-1] = merged[-1][0], max(merged[-1][1], until_s)
+            else:
+                merged.append((since_s, until_s))
+        return merged
+
+    def weight(self, time_s: float) -> float:
+        """Return for how many requests of the full rate one request at this time stands."""
+        is_busy = any(since_s <= time_s < until_s for since_s, until_s in self.busy_spans)
+        return 1 if is_busy else self.rate / self.thin_rate
+
+    def experiment_toml(self) -> str:
+        data = deepcopy(self.design.data)
+        data["name"] = safe_name(f"{self.design.name}-{self.fault.name}")
+        data["description"] = self._description()
+        # A fault that waits for a trigger begins, and so ends, some requests later.
+        data["duration"] = time_text(self.start_s + self.length_s + AFTER_S + self.window_s / 4)
+        data["grace"] = time_text(self.timers.reaction_s + AFTER_S)
+        if self.thin_rate < self.rate:
+            data["workload"] |= {"rate": self.thin_rate, "stages": stages(self.busy_spans, self.thin_rate, self.rate)}
+
+        fault = self.fault.keys | {"at": time_text(self.start_s), "duration": duration_text(self.length_s)}
+        if self.trigger:
+            fault["when"] = self.trigger
+        data["faults"] = [fault]
+        if self.command:
+            command_s = self.start_s + self.operator_s
+            data["faults"].append({"kind": "operator", **self.command._asdict(), "at": time_text(command_s)})
+        return dump_tables(data)
+
+    def _description(self) -> str:
+        sentences = [f"The cell {self.design.name}/{self.fault.name} of a design review."]
+        if self.skipped_s:
+            whole = duration_text(self.fault.duration_s)
+            sentences.append(f"This run has the first {self.length_s:.0f}s of the fault's {whole}, and skips the rest.")
+        if self.thin_rate < self.rate:
+            sentences.append(f"Between events, it sends {self.thin_rate:.3g} of the {self.rate:g} requests a second.")
+        return " ".join(sentences)
+
+
+def region_count(design: Design) -> int:
+    """Return how many regions have clients. A design without regions counts as one."""
+    return max(1, len(set(design.experiment.workload.regions)))
+
+
+def downtime_limit_s(design: Design) -> float:
+    """Return the lowest limit above 0 that the budget sets on downtime, or infinity."""
+    limits_s = [each.max for each in design.experiment.expect.thresholds if each.metric == DOWNTIME]
+    return min(filter(None, limits_s), default=float("inf"))
+
+
+def stages(busy_spans: list[tuple[float, float]], thin_rate: float, rate: float) -> list[TomlTable]:
+    """Return `workload.stages` that jump to `rate` for each of the spans, and back to `thin_rate` after it."""
+    ramps = []
+    now_s = 0.0
+    for since_s, until_s in busy_spans:
+        ramps += [(since_s - now_s, thin_rate), (0, rate), (until_s - since_s, rate), (0, thin_rate)]
+        now_s = until_s
+    return [{"duration": time_text(seconds), "rate": target} for seconds, target in ramps]
+
+
+def time_text(seconds: float) -> str:
+    return duration_text(round(seconds, 3))

@@ -1,0 +1,83 @@
+"""The timers of a design, which decide how long a run must wait before it has seen all that a fault does."""
+
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from chaosctl.experiment.review import Design
+from chaosctl.experiment.timeouts import TIMEOUTS_IN_A_ROW
+from chaosctl.experiment.validation.options import duration_options
+from chaosctl.experiment.values import children
+from chaosctl.node.backoff import longest_wait_s, total_wait_s
+from chaosctl.node.pattern import Duration, Interval, Pause, Retry
+from chaosctl.runner.catalogue import catalogue
+from chaosctl.runner.subjects import subject_of
+from chaosctl.runner.subjects.pattern import PatternSubject
+
+
+class Timer(NamedTuple):
+    """A time, with the key of the file that sets it."""
+
+    seconds: float
+    key: str
+
+
+class Timers:
+    """The real times of one design. `shift_s` is the delay that a fault adds, which counts as one more timeout."""
+
+    def __init__(self, design: Design, shift_s: float = 0) -> None:
+        subject = subject_of(design.experiment)
+        assert isinstance(subject, PatternSubject), "only a pattern can be simulated"
+        self.subject = subject
+        self.lags: list[Timer] = []
+        """The options that delay something once, such as `lag` or `startup_time`."""
+        self.periods: list[Timer] = []
+        self.timeouts = [Timer(shift_s, "faults"), *_timers_beside_options(subject)]
+        for option in subject.timeouts.used_options.values():
+            if option.kind == Duration:
+                self.lags.append(Timer(option.value_s, option.key))
+            elif option.kind in (Interval, Pause):
+                self.periods.append(Timer(option.value_s, option.key))
+            elif option.kind == Retry:
+                self.timeouts.append(Timer(longest_wait_s(option.value_s), option.key))
+            else:
+                self.timeouts.append(Timer(option.value_s, option.key))
+
+        self.lag_s = sum(each.seconds for each in self.lags)
+        self.longest_timeout_s = max(self.timeouts).seconds
+        self.longest_s = max(self.timeouts + self.periods).seconds
+        self.warm_up_s = self.lag_s + TIMEOUTS_IN_A_ROW * self.longest_timeout_s
+        """By then a leader is elected, and a lag has built up."""
+        self.reaction_s = self.lag_s + max([TIMEOUTS_IN_A_ROW * self.longest_s, *_tries_s(subject)])
+        """How long after an event the system may still react to it."""
+
+    @property
+    def all(self) -> list[Timer]:
+        return self.lags + self.periods + self.timeouts
+
+
+def _timers_beside_options(subject: PatternSubject) -> Iterator[Timer]:
+    """Yield the timers that `Timeouts.options` leaves out: those of clients, and those that may be a list or None."""
+    system, workload = subject.experiment.system, subject.experiment.workload
+    yield Timer(workload.timeout, "workload.timeout")
+    yield Timer(workload.retries * (workload.timeout + workload.backoff), "workload.retries")
+    for name in duration_options(subject.pattern.options) - subject.timeouts.options.keys():
+        yield from _timers_in(system.options.get(name), f"system.options.{name}")
+    workload_options = catalogue().workload_options(subject.workload_kind)
+    for name in duration_options(workload_options):  # type: ignore[arg-type]  # Every class is hashable.
+        yield from _timers_in(workload.options.get(name), f"workload.options.{name}")
+
+
+def _timers_in(value: object, key: str) -> Iterator[Timer]:
+    if isinstance(value, int | float):
+        yield Timer(value, key)
+    for _name, child in children(value):
+        yield from _timers_in(child, key)
+
+
+def _tries_s(subject: PatternSubject) -> Iterator[float]:
+    """Yield for each limit on tries how long it takes to run out, with the slowest of the pattern's retries."""
+    timeouts = subject.timeouts
+    retries_s = [option.value_s for option in timeouts.used_options.values() if option.kind == Retry]
+    first_wait_s = max(retries_s, default=timeouts.client_timeout.value_s)
+    for tries in subject.pattern.options(**timeouts.node_options).limits_on_tries():
+        yield total_wait_s(first_wait_s, tries)
