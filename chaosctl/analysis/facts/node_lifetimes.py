@@ -105,6 +105,11 @@ def nodes_with_disk_loss(recording: Recording) -> set[str]:
     return set(disk_losses_ns(recording))
 
 
+def wiped_nodes(recording: Recording) -> set[str]:
+    """Return the nodes that restarted with an empty disk."""
+    return {start.node for start in events_of(recording, Started) if start.wiped}
+
+
 def own_exits(recording: Recording) -> list[Exited]:
     """Return the exits that no crash or graceful shutdown caused: a node gave up after a disk error, or has a bug."""
     crashes = [fault for fault in Phases.of(recording).faults if fault.row.is_crash_start]

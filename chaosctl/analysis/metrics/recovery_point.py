@@ -18,7 +18,7 @@ from operator import attrgetter, itemgetter
 from typing import NamedTuple
 
 from chaosctl.analysis.facts.leadership import terms_of
-from chaosctl.analysis.facts.node_lifetimes import downtimes_of
+from chaosctl.analysis.facts.node_lifetimes import downtimes_of, wiped_nodes
 from chaosctl.analysis.facts.phases import Phases
 from chaosctl.analysis.facts.values import hashable_set
 from chaosctl.analysis.facts.visibility import COMPARE_BY_DATA_TYPE, visibility_of
@@ -27,8 +27,6 @@ from chaosctl.analysis.facts.visibility.lag import settle_time_ns
 from chaosctl.analysis.metrics.consistency import lost_writes
 from chaosctl.analysis.metrics.metric import Metric, Observed
 from chaosctl.analysis.metrics.needs import WRITES, AnyOf
-from chaosctl.recording.event_types.runner import Started
-from chaosctl.recording.events import events_of
 from chaosctl.recording.files.measurements import MeasuredValue
 from chaosctl.recording.recording import Recording
 from chaosctl.recording.spans import Span
@@ -45,11 +43,12 @@ class Rpo(Metric):
     """Longest stretch of time whose acknowledged writes are lost. A recovery point objective (RPO) limits it.
 
     A primary crashes at 60 s. The oldest write that its standby lacks was acknowledged at 31 s, and the last one that
-    has survived was sent at 29 s. So 29 to 31 s of writes are lost. These bounds are in `extra.bounds`, and a threshold
-    between them is `unknown`. A higher rate narrows them, and so does a set, because no later write hides its losses.
+    has survived was sent at 29 s. So 29 to 31 s of writes are lost, and a threshold between these bounds is `unknown`.
+    In a split brain, the time lasts until the last lost write. A wipe of the only copy loses *all data*, which misses
+    every limit. A threshold such as `rpo <= 30s` accepts lost writes, as one on `lost-writes` does. Only a file that
+    names this metric in a threshold or in `highlight` gets it.
 
-    Only a file that names this metric in a threshold or in `highlight` gets it. A threshold such as `rpo <= 30s`
-    accepts lost writes, as one on `lost-writes` does.
+    The bounds are in `extra.bounds`. A higher rate narrows them, and so does a set, because no write hides its losses.
 
     - The lower bound lasts from the oldest lost write to the fault, or to the last lost write if that came later, as in
       a split brain. It is at least the latency of a lost write, so any loss misses `rpo <= 0s`.
@@ -136,6 +135,7 @@ class _WriteHistory:
         self.recording = recording
         self.phases = Phases.of(recording)
         self.lost = visibility.lost
+        self.missed = visibility.lost | visibility.unverified | visibility.pending
         doubtful = visibility.lost | visibility.perhaps_lost
         writes = sorted(visibility.writes, key=_sent_ns)
         acknowledged = [write for write in writes if write.call.outcome == "ok"]
@@ -226,10 +226,12 @@ class _WriteHistory:
             next_survivor_ns = _next_end_ns(self.survivors_by_home[home], last)
             ends_ns.append(min(next_survivor_ns, _next_end_ns(self.failures_by_home[home], last)))
 
+        # The writes beside lost ones are doubtful only as a part of their streak, which a crash ends.
+        missed = [write for write in incident if write in self.missed] or incident
         crashes_ns = []
-        for node in {write.call.node for write in incident}:
+        for node in {write.call.node for write in missed}:
             crashes_ns += [each.died_ns for each in downtimes_of(self.recording).get(node, ()) if each.is_death]
-        later_crashes_ns = [time_ns for time_ns in crashes_ns if time_ns >= incident[-1].call.sent_ns]
+        later_crashes_ns = [time_ns for time_ns in crashes_ns if time_ns >= missed[-1].call.sent_ns]
         return min(max(ends_ns), self.phases.end_ns, *later_crashes_ns)
 
     def _is_all_data(self, oldest: Write) -> bool:
@@ -237,9 +239,9 @@ class _WriteHistory:
         fault_ns = self._fault_ns(oldest)
         if fault_ns == END_OF_TIME or any(write.call.ended_ns < fault_ns for write in self.others[:1]):
             return False
-        wiped = {start.node for start in events_of(self.recording, Started) if start.wiped}
+        is_every_disk_wiped = wiped_nodes(self.recording).issuperset(self.recording.info.nodes)
         age_ns = fault_ns - oldest.call.ended_ns
-        return wiped.issuperset(self.recording.info.nodes) or age_ns > _longest_lag_ns(self.recording)
+        return is_every_disk_wiped or age_ns > _longest_lag_ns(self.recording)
 
 
 def _next_end_ns(writes: Sequence[Write], earlier: Write) -> int:

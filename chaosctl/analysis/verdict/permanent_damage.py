@@ -6,6 +6,7 @@ time to recover, and are unknown while work is in flight or waits for an operato
 """
 
 from chaosctl.analysis.facts.balances import nodes_missing_a_commit
+from chaosctl.analysis.facts.node_lifetimes import wiped_nodes
 from chaosctl.recording.files.verdict_document import Damage, Verdict, VerdictDocument
 from chaosctl.recording.recording import Recording
 
@@ -16,8 +17,9 @@ FINAL_STATE_CHECKS = ("conservation", "eventual-atomicity", "atomic-commit", "no
 def permanent_damage(recording: Recording, verdict: VerdictDocument) -> str:
     """Return a few words such as "money lost" or "orders partially committed", or "" if everything was repaired."""
     failed = {name: check for name, check in verdict.checks.items() if check.result == Verdict.FAIL}
-    if failed and nodes_missing_a_commit(recording):
-        return "commits lost"
+    if failed and (nodes := nodes_missing_a_commit(recording)):
+        wiped = sorted(nodes & wiped_nodes(recording))
+        return f"all data of {', '.join(wiped)} lost" if wiped else "commits lost"
     for name in FINAL_STATE_CHECKS:
         if name in failed and failed[name].damage:
             return _without_amount(failed[name].damage[0])

@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 
 from chaosctl.analysis.metrics.outages import outages_of
+from chaosctl.analysis.metrics.recovery_point import ALL_DATA
 from chaosctl.analysis.verdict.thresholds import region_of, threshold_of
 from chaosctl.recording.files.measurements import MeasuredValue, RunMetrics
 from chaosctl.recording.files.stored_run import StoredRun
@@ -22,6 +23,8 @@ def measured_text(run: StoredRun, metric: str, measured: MeasuredValue | Thresho
     """
     if measured is None or measured.value is None or run.metrics is None:
         return ""
+    if any(value.extra.get(ALL_DATA) for value in run.metrics.values_of(metric)):  # Such a metric has one value.
+        return "all data"
     text = number_text(run, metric, measured, run.metrics[metric].unit if metric in run.metrics else "")
     if isinstance(measured, MeasuredValue):
         return TIMED_OUT if measured.is_timeout else text
