@@ -33,6 +33,7 @@ from chaosctl.faults.command import Command
 from chaosctl.faults.link_faults import Delay
 from chaosctl.faults.node_faults import Crash, Disk, Pause
 from chaosctl.faults.partition import Partition
+from chaosctl.node.event import ETAG_SEEN
 from chaosctl.recording.calls import calls_of, successful_calls, workload_calls
 from chaosctl.recording.event_types import MalformedEventError
 from chaosctl.recording.event_types.runner import (
@@ -50,7 +51,7 @@ from chaosctl.recording.event_types.runner import (
     UnlabelledTraffic,
     UnreadTraffic,
 )
-from chaosctl.recording.events import events_of
+from chaosctl.recording.events import events_of, node_events
 from chaosctl.recording.recording import Recording
 from chaosctl.reports.timeline.steps import ineffective_faults
 from chaosctl.reports.wording.fault_text import describe_damage
@@ -195,12 +196,19 @@ def _untested_data(recording: Recording) -> Iterator[str]:
         yield f"durability: {as_clause(why[0].lower() + why[1:])}"
     if unjudged := unjudged_records(recording):
         yield f"{count_text(len(unjudged), 'record')}: an update may have reached the next record with its ID"
+    if _has_unused_etag(recording):
+        yield "lost updates: reads return an ETag, but `update` sends no {version}"
     has_unchecked_requests = events_of(recording, ScenarioLearned) or final_reading(recording) is None
     if recording.info.data_type == "application" and has_unchecked_requests and not has_ended_trial(recording):
         yield "lost or duplicate work: `chaosctl explore` looks for it"
     unsupported = {call.invoked.f for call in calls_of(recording) if call.error == "not-supported"}
     if operations := unsupported - {call.invoked.f for call in successful_calls(recording)}:
         yield f"{', '.join(sorted(operations))}: the program does not support that"
+
+
+def _has_unused_etag(recording: Recording) -> bool:
+    is_sent = "update" in recording.info.workload_options.get("versioned", ())
+    return bool(node_events(recording, ETAG_SEEN) and successful_calls(recording, "update")) and not is_sent
 
 
 def _untested_draining(recording: Recording) -> Iterator[str]:

@@ -17,6 +17,8 @@ class _Notices:
         """Takes which limit of chaosctl a response has exceeded, and what to do about it. The run then ends."""
         self.report_second_page: Callable[[], None] = lambda: None
         """Says that a list has had a further page with items."""
+        self.report_etag: Callable[[], None] = lambda: None
+        """Says that a read of a record has had the header ETag."""
 
 
 NOTICES = _Notices()

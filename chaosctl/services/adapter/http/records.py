@@ -28,6 +28,7 @@ from chaosctl.services.adapter.http.record_versions import READ_VERSION, lacking
 from chaosctl.services.adapter.http.session import HttpSession
 from chaosctl.services.adapter.http.setup_values import SharedValues
 from chaosctl.services.adapter.http.statuses import NO_SUCH_RESOURCE_STATUSES
+from chaosctl.services.adapter.notices import NOTICES
 from chaosctl.services.servers.system import Indeterminate
 
 VALUES_PER_RUN = 10 * KEYS_PER_PREFIX
@@ -111,6 +112,8 @@ class RecordOperations(StandardOperations):
 
     def _value_of(self, operation: OperationBody, exchange: Exchange, expected: Expectation | None) -> object:
         value = super()._value_of(operation, exchange, expected)
+        if operation["type"] == "read" and expected and exchange.response.header("ETag"):
+            NOTICES.report_etag()
         if exchange.request.version and value is not None:
             version = version_in(exchange)
             if version is None and expected and expected.fits(value):
