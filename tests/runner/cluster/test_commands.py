@@ -5,6 +5,9 @@ import signal
 
 import pytest
 
+from chaosctl.recording.event_types.runner import CommandRan
+from chaosctl.recording.events import events_of
+from chaosctl.runner.cluster._command_process import MAX_OUTPUT_CHARS
 from tests.conftest import HANG_TIMEOUT_S
 from tests.runner.runtimes.leftovers import wait_for_leftovers
 from tests.runner.whole_program import echo_experiment
@@ -28,10 +31,10 @@ def command_fault(start, end, timeout=None):
 
 @pytest.mark.rows(ci=1)
 @pytest.mark.thorough
-@pytest.mark.parametrize("signal_number", [None, signal.SIGINT, signal.SIGKILL])
-def test_the_end_command_runs_however_the_run_ends(program, signal_number):
+@pytest.mark.parametrize("signal_number", [None, signal.SIGINT, signal.SIGHUP, signal.SIGKILL])
+def test_the_end_command_runs_until_it_succeeds_however_the_run_ends(program, signal_number):
     marker = program.folder / "disturbed"
-    fault = command_fault(["touch", str(marker)], ["rm", str(marker)])
+    fault = command_fault(["touch", str(marker)], ["sh", "-c", "! mkdir tried && rm disturbed"])
     file = program.write(echo_experiment("correct", duration="10m" if signal_number else "300ms", more=fault))
 
     process = program.start("run", file)
@@ -46,16 +49,59 @@ def test_the_end_command_runs_however_the_run_ends(program, signal_number):
     assert json.loads(rows.splitlines()[0])["fault"]["start"] == ["touch", str(marker)]
 
 
-def test_a_failed_start_command_makes_the_verdict_unknown(run_nodes):
-    run = run_nodes("correct", more=command_fault(start=["ls", "/no-such-folder"], end=["true"]))
+@pytest.mark.rows(ci=1)
+@pytest.mark.thorough
+@pytest.mark.parametrize("signal_number", [signal.SIGKILL, signal.SIGINT])
+def test_a_stopped_run_names_the_end_command_that_never_succeeded(program, signal_number):
+    fault = command_fault(["touch", "disturbed"], ["rm", "no such file"])
+    process = program.start(
+        "run", program.write(echo_experiment("correct", duration="10m", recovery_timeout="100ms", more=fault))
+    )
+    wait_until((program.folder / "disturbed").exists)
+    process.send_signal(signal_number)
+    _output, stderr = process.communicate(timeout=HANG_TIMEOUT_S)
+
+    assert "rm 'no such file'" in stderr
+    assert wait_for_leftovers(program.mark) == []
+
+
+def test_a_failed_start_command_is_undone_at_once_and_makes_the_verdict_unknown(run_nodes):
+    run = run_nodes("correct", duration="10m", more=command_fault(start=["ls", "/no-such-folder"], end=["true"]))
 
     assert run.verdict == "unknown"
     assert "exited with status 2: ls: cannot access" in run.why
+    start, end = events_of(run.recording, CommandRan)
+    applied, healed = run.recording.faults
+    assert (start.step, end.step, end.problem) == ("start", "end", "")
+    assert applied.time < start.launched_ns < start.returned_ns < end.launched_ns < end.returned_ns < healed.time
+
+
+@pytest.mark.thorough
+def test_only_the_end_of_a_long_output_is_recorded_without_secrets(run_nodes, monkeypatch):
+    monkeypatch.setenv("GAME_TOKEN", "hunter22")
+    start = ["sh", "-c", "yes | head -c 5000000; echo ${GAME_TOKEN} >&2"]
+    [ran] = events_of(run_nodes("correct", more=command_fault(start, end=[])).recording, CommandRan)
+
+    assert len(ran.output) == MAX_OUTPUT_CHARS
+    assert ran.output.endswith("y\n${GAME_TOKEN}\n")
+    assert ran.words == start
+
+
+@pytest.mark.conformance
+def test_a_server_that_the_end_command_starts_can_go_on_writing_its_log(program):
+    server = "touch started; until test -e go; do sleep 0.05; done; echo log; touch alive"
+    end = ["sh", "-c", f"setsid sh -c '{server}' & until test -e started; do sleep 0.05; done"]
+    program.run("run", program.write(echo_experiment("correct", more=command_fault(["true"], end))))
+    (program.folder / "go").touch()
+
+    wait_until((program.folder / "alive").exists)
+    assert wait_for_leftovers(program.mark) == []
 
 
 @pytest.mark.thorough
 def test_a_hanging_end_command_makes_the_verdict_unknown(run_nodes):
-    run = run_nodes("correct", more=command_fault(start=["true"], end=["sleep", "600"], timeout="1s"))
+    fault = command_fault(start=["true"], end=["sleep", "600"], timeout="1s")
+    run = run_nodes("correct", recovery_timeout="100ms", more=fault)
 
     assert run.verdict == "unknown"
     assert "did not exit within 1 s" in run.why
