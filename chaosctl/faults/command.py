@@ -22,10 +22,20 @@ from chaosctl.faults.wording import Names
 class Command(Fault):
     """Runs a program of yours, such as `docker` or `kubectl`, and another one when the fault ends.
 
+    No shell is involved. With a `target` among the nodes of a service, both run for each of these nodes at the same
+    time, with its placeholders. The last 2,000 characters of each output are recorded.
+
+    `duration` counts from when `start` has returned. Later faults and the end of the load shift by the time that the
+    commands take. So faults that the file keeps apart never overlap. Those that it overlaps still do, and the earlier
+    one lasts longer if that is needed.
+
+    If `end` fails, it is tried again for `recovery_timeout`, and no other fault begins meanwhile. If it never succeeds,
+    the run stops, and names the node and the command to run by hand. If `start` fails or times out, `end` runs at once,
+    all other faults end, and no further one begins. Neither run can pass. So write an `end` that can be repeated, and
+    that succeeds if there is nothing to undo.
+
     chaosctl also runs `end` if you stop the run, or kill its main process. Nothing can run `end` if all its processes
     are killed or its machine dies, so prefer a fault that [expires by itself](../game-day.md#what-keeps-it-safe).
-    No shell is involved.
-    With a `target` among the nodes of a service, both run once for each of these nodes, with its placeholders.
     """
 
     program_keys = ("start", "end")
@@ -39,7 +49,7 @@ class Command(Fault):
     end: list[str] = Field(default_factory=list)
     """The program and arguments that undo the fault."""
     timeout: Duration = Field(10.0, gt=0)
-    """The timeout for each of the two commands."""
+    """The timeout for each run of `start` or `end`."""
 
     def requirements(self) -> Iterator[Requirement]:
         yield Requirement("kind", FaultNeed.USER_PROGRAMS)

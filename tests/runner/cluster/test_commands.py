@@ -70,8 +70,8 @@ def test_a_failed_start_command_is_undone_at_once_and_makes_the_verdict_unknown(
 
     assert run.verdict == "unknown"
     assert "exited with status 2: ls: cannot access" in run.why
-    start, end = events_of(run.recording, CommandRan)
-    applied, healed = run.recording.faults
+    start, end = events_of(run.finished.recording, CommandRan)
+    applied, healed = run.finished.recording.faults
     assert (start.step, end.step, end.problem) == ("start", "end", "")
     assert applied.time < start.launched_ns < start.returned_ns < end.launched_ns < end.returned_ns < healed.time
 
@@ -80,7 +80,7 @@ def test_a_failed_start_command_is_undone_at_once_and_makes_the_verdict_unknown(
 def test_only_the_end_of_a_long_output_is_recorded_without_secrets(run_nodes, monkeypatch):
     monkeypatch.setenv("GAME_TOKEN", "hunter22")
     start = ["sh", "-c", "yes | head -c 5000000; echo ${GAME_TOKEN} >&2"]
-    [ran] = events_of(run_nodes("correct", more=command_fault(start, end=[])).recording, CommandRan)
+    [ran] = events_of(run_nodes("correct", more=command_fault(start, end=[])).finished.recording, CommandRan)
 
     assert len(ran.output) == MAX_OUTPUT_CHARS
     assert ran.output.endswith("y\n${GAME_TOKEN}\n")
