@@ -4,7 +4,6 @@ A person must act on them, so they come first in every report. Whatever the syst
 of such a fault, so only a violation that no fault can excuse still counts.
 """
 
-import re
 from collections.abc import Iterator
 from typing import NamedTuple
 
@@ -17,12 +16,10 @@ from chaosctl.analysis.metrics import depends_on_time, measures_damage
 from chaosctl.recording.event_types.runner import CommandRan
 from chaosctl.recording.files.verdict_document import CheckResult, Rank, ThresholdResult, Verdict
 from chaosctl.recording.recording import Recording
-from chaosctl.support.text import as_sentence, printable, shell_argument
+from chaosctl.support.text import as_sentence, printable, shell_line
 from chaosctl.support.units import END_OF_TIME
 
 NOT_UNDONE = "A fault was not undone, so this says nothing about the system."
-
-SECRET_REFERENCE = re.compile(r"(\$\{\w+\})")
 
 
 class LeftoverFault(NamedTuple):
@@ -58,7 +55,7 @@ def leftover_faults(recording: Recording) -> list[LeftoverFault]:
 
 def command_line(run: CommandRan) -> str:
     """Return the printable words of a command, quoted for a shell and never shortened."""
-    return " ".join(map(_quoted, run.words))
+    return shell_line(run.words)
 
 
 def gaps_of_leftover_faults(recording: Recording) -> Iterator[CoverageGap]:
@@ -86,9 +83,3 @@ def may_excuse_threshold(threshold: ThresholdResult) -> bool:
     """Return whether a leftover fault may explain why a threshold was not met. It explains no damage to data."""
     is_about_damage = measures_damage(threshold.metric) and not depends_on_time(threshold.metric)
     return threshold.result is not Verdict.PASS and threshold.phase != "before" and not is_about_damage
-
-
-def _quoted(word: str) -> str:
-    """Quote a word. The reference that stands for a secret gets double quotes, so that the shell fills it in."""
-    parts = list(filter(None, SECRET_REFERENCE.split(word))) or [word]
-    return "".join(f'"{part}"' if SECRET_REFERENCE.fullmatch(part) else shell_argument(part) for part in parts)

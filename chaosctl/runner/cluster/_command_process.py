@@ -6,7 +6,6 @@ line of JSON on stdout.
 
 import os
 import select
-import shlex
 import signal
 import subprocess
 import sys
@@ -19,6 +18,7 @@ import msgspec
 
 from chaosctl.support.masking import expand, mask, mask_bytes
 from chaosctl.support.process_tree import finish_command
+from chaosctl.support.text import shell_line
 
 MAX_OUTPUT_CHARS = 2_000
 """How much of the end of a command's output is recorded."""
@@ -46,7 +46,7 @@ class Job(msgspec.Struct):
     def describe_left_in_force(self) -> str:
         """Return what the user must know if `end` has never succeeded."""
         affected = self.node or "The system"
-        return f"{affected} may still be affected by a fault. To undo it, run: {shlex.join(mask(self.end))}"
+        return f"{affected} may still be affected by a fault. To undo it, run: {shell_line(mask(self.end))}"
 
 
 class Report(msgspec.Struct):

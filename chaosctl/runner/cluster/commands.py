@@ -98,7 +98,6 @@ class Commands:
     def _saw_report(self, occurrence: "_Occurrence", job: Job, report: Report) -> None:
         if report.is_given_up:
             self.left_in_force.append(job)
-            progress.warn(job.describe_left_in_force())  # Now, because an error could still prevent the verdict.
             occurrence.tell("given-up")
         elif report.problem:
             occurrence.tell("start-failed" if report.step == "start" else "end-failed")

@@ -8,7 +8,9 @@ import pytest
 from chaosctl.recording.event_types.runner import CommandRan
 from chaosctl.recording.events import events_of
 from chaosctl.runner.cluster._command_process import MAX_OUTPUT_CHARS
-from tests.conftest import HANG_TIMEOUT_S
+from chaosctl.runner.run import run_on_processes
+from chaosctl.support.errors import RunError
+from tests.conftest import HANG_TIMEOUT_S, plan_of
 from tests.runner.runtimes.leftovers import wait_for_leftovers
 from tests.runner.whole_program import echo_experiment
 from tests.waiting import wait_until
@@ -59,10 +61,23 @@ def test_a_stopped_run_names_the_end_command_that_never_succeeded(program, signa
     )
     wait_until((program.folder / "disturbed").exists)
     process.send_signal(signal_number)
-    _output, stderr = process.communicate(timeout=HANG_TIMEOUT_S)
+    output, stderr = process.communicate(timeout=HANG_TIMEOUT_S)
 
-    assert "rm 'no such file'" in stderr
+    assert "rm 'no such file'" in output + stderr
     assert wait_for_leftovers(program.mark) == []
+
+
+@pytest.mark.thorough
+def test_a_run_that_ends_with_an_error_names_the_end_command_that_never_succeeded(tmp_path, capsys):
+    async def fail_during_the_fault(conductor):
+        await conductor.clock.wait_while(lambda: not conductor.schedule.is_busy())
+        raise RunError("broken")
+
+    fault = command_fault(["true"], ["rm", str(tmp_path / "missing")])
+    plan = plan_of(echo_experiment("correct", duration="10m", recovery_timeout="100ms", more=fault))
+    with pytest.raises((RunError, ExceptionGroup)):
+        run_on_processes(plan, tmp_path, watch=fail_during_the_fault)
+    assert f"rm {tmp_path / 'missing'}" in capsys.readouterr().err
 
 
 def test_a_failed_start_command_is_undone_at_once_and_makes_the_verdict_unknown(run_nodes):
