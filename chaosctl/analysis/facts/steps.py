@@ -14,6 +14,7 @@ from chaosctl.recording.event_types.runner import (
     StepEnded,
     StepJudged,
     StepRepeated,
+    StoppedEarly,
 )
 from chaosctl.recording.events import events_of
 from chaosctl.recording.recording import Recording, cached_per_recording
@@ -47,6 +48,11 @@ def skipped_after_proof(recording: Recording) -> tuple[str, ...]:
     """Return the names of the steps that did not run because a proof ended the plan early. Usually there are none."""
     ends = events_of(recording, EndedAtProof)
     return ends[0].skipped if ends else ()
+
+
+def early_stop(recording: Recording) -> StoppedEarly | None:
+    """Return the event with which the runner has stopped a run to protect its cluster, if it has."""
+    return next(iter(events_of(recording, StoppedEarly)), None)
 
 
 def first_tries(recording: Recording) -> set[str]:

@@ -17,7 +17,9 @@ from msgspec.structs import replace
 from chaosctl.analysis.checks import DURABILITY, STAYS_READABLE
 from chaosctl.analysis.checks.consensus.stale_leaders import Fencing
 from chaosctl.analysis.checks.data_types.readable_records import describe_first_error
+from chaosctl.analysis.checks.evidence import at_time
 from chaosctl.analysis.facts.phases import FaultPeriod
+from chaosctl.analysis.facts.steps import early_stop
 from chaosctl.analysis.facts.visibility import visibility_of
 from chaosctl.analysis.findings.blame import blame_of
 from chaosctl.analysis.findings.damage import CAME_BACK
@@ -85,6 +87,7 @@ def answer_of(run: StoredRun, *, names_all_damage: bool = False) -> str:
         clauses = [failure, *origin_clauses(run), further_damage, *others]
         if _main_unreadable(run):
             clauses = [failure, as_clause(describe_first_error(run.recording)), further_damage, _exit_clause(run)]
+        clauses.insert(1, _stop_clause(run))
     else:
         clauses = [data_clause(run), clients_clause(run)]
     return printable(" ".join(_sentence(run.recording, clause) for clause in clauses if clause))
@@ -99,6 +102,15 @@ def _clauses_of_failure(run: StoredRun) -> list[str]:
     if main_anomaly(run) or _first_failed(run, is_about_data=True):
         return [data_clause(run), _exit_clause(run) or clients_clause(run)]
     return [_exit_clause(run) or _first_failed(run, is_about_data=False), data_clause(run)]
+
+
+def _stop_clause(run: StoredRun) -> str:
+    """Return that chaosctl has stopped a failed run to protect its cluster, or "" if it has not."""
+    stop = early_stop(run.recording)
+    if stop is None:
+        return ""
+    clause = f"chaosctl stopped the run {at_time(stop.time)}, because {stop.why}"
+    return f"{clause}, so the outage is a lower bound" if stop.is_budget_spent else clause
 
 
 def _main_unreadable(run: StoredRun) -> CheckResult | None:

@@ -28,6 +28,7 @@ from chaosctl.analysis.facts.damaged_files import damaged_nodes
 from chaosctl.analysis.facts.overloads import overloads_of
 from chaosctl.analysis.facts.phases import Phases
 from chaosctl.analysis.facts.records import records_of
+from chaosctl.analysis.facts.steps import early_stop
 from chaosctl.analysis.findings.advice import (
     MAX_ERROR_CHARS,
     SLOW_SYSTEM_HEADROOM,
@@ -260,7 +261,9 @@ def _outage_text(recording: Recording, outage: NotRecovered, worst: UnavailableO
 
     # A stepwise run applies one fault at a time and waits for the recovery after each, so we can name the cause.
     earlier_faults = [fault.row for fault in Phases.of(recording).faults if fault.start_ns < outage.until_ns]
-    if recording.info.setup.waits_for_recovery and earlier_faults:
+    stop = early_stop(recording)
+    has_stopped_run = stop is not None and not stop.is_budget_spent
+    if (recording.info.setup.waits_for_recovery or has_stopped_run) and earlier_faults:
         text += f" after {earlier_faults[-1].name}"
 
     waited_s = (outage.until_ns - outage.since_ns) / NS_PER_S
