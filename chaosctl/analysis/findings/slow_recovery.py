@@ -82,7 +82,9 @@ def _second_half(wait: Span) -> Span:
 
 
 def _is_prompt_error(call: Call, recording: Recording) -> bool:
-    has_responded = call.error not in NO_REPLY_ERRORS and not call.last.no_connection
+    # A program on this machine may refuse connections because it starts slowly. Our load cannot close an endpoint.
+    is_slow_start = call.last.no_connection and not recording.info.service.has_endpoints
+    has_responded = call.error not in NO_REPLY_ERRORS and not is_slow_start
     return has_responded and call.ended_ns - call.invoked.time < to_ns(recording.info.timeout) / 2
 
 

@@ -20,6 +20,7 @@ from chaosctl.analysis.facts.phases import ALL, PhaseName
 from chaosctl.analysis.findings.busy_machine import DELAY_COST, delays_of, disturbed_spans
 from chaosctl.analysis.metrics.clients import LatencyPercentile, latency_percentile_ms
 from chaosctl.analysis.metrics.demand import Slice, demand_of
+from chaosctl.analysis.metrics.downtime import Downtime
 from chaosctl.analysis.metrics.metric import Metric
 from chaosctl.analysis.metrics.outages import outages_of
 from chaosctl.recording.calls import workload_calls
@@ -60,6 +61,8 @@ def idle_range(metric: Metric, measured: MeasuredValue, recording: Recording) ->
     value = measured.value
     assert value is not None, "a missing value has no range"
     margins = _margins(measured, recording)
+    if isinstance(metric, Downtime) and recording.info.service.has_endpoints:
+        margins = _for_outage_elsewhere(margins, measured, recording)
     too_good, too_bad, slowdown = margins
     are_messages_on_time = slowdown == 1
 
@@ -153,6 +156,17 @@ def _margins(measured: MeasuredValue, recording: Recording) -> _Margins:
         too_bad=_Margin(min(1, too_bad_share), too_bad_ns),
         slowdown=slowdown,
     )
+
+
+def _for_outage_elsewhere(margins: _Margins, measured: MeasuredValue, recording: Recording) -> _Margins:
+    """Return the margins of the downtime of a cluster that chaosctl does not host.
+
+    Our delays neither slow that cluster down nor start its outages. They only hide it from clients while they last.
+    """
+    spans = disturbed_spans(delays_of(recording))
+    outages = outages_of(recording).counted_for_slice(slice_of(measured))
+    hidden_ns = max((total_length_ns(intersect_spans(spans, [outage.span])) for outage in outages), default=0)
+    return margins._replace(too_bad=margins.too_bad._replace(time_ns=hidden_ns), slowdown=1)
 
 
 @cached_per_recording

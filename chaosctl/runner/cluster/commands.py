@@ -16,7 +16,7 @@ import msgspec
 
 from chaosctl.faults.control import CommandPair, CommandProgress
 from chaosctl.node.messages import RUNNER
-from chaosctl.recording.event_types.runner import CommandFailed, CommandRan
+from chaosctl.recording.event_types.runner import CommandRan
 from chaosctl.runner.cluster._command_process import RETRY_PAUSE_S, Job, Report
 from chaosctl.runner.journaling.clock import POLL_NS, RunClock
 from chaosctl.runner.journaling.journal import Journal
@@ -119,10 +119,6 @@ class Commands:
             output=report.output,
             is_given_up=report.is_given_up,
         )
-        if report.is_given_up or (report.problem and report.step == "start"):
-            words = mask(job.start if report.step == "start" else job.end)
-            ran = CommandRan(words=words, problem=report.problem, output=report.output)
-            self._journal.event(CommandFailed, why=ran.why)
 
     def _as_run_time(self, monotonic_ns: int) -> int:
         now_ns = self._clock.now_ns()

@@ -4,7 +4,7 @@ A node is healthy if it *serves* each kind of operation, with a success or a val
 
     its response                                     is healthy while
     a declared refusal, or a status such as 421      another node serves that kind
-    any other error                                  exactly one node serves that kind, as a leader would
+    any other error                                  exactly one node serves that kind, and `leader` shows the roles
     none, or a refused connection                    never
 
 Nodes that served a kind side by side before the first fault are no followers, so they may not decline it later.
@@ -41,7 +41,8 @@ class _Responses:
 class NodeHealth:
     """The latest outcomes of each kind of operation at each node."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, knows_followers: bool) -> None:
+        self._knows_followers = knows_followers
         self._responses: defaultdict[Route, _Responses] = defaultdict(_Responses)
         self._since_ns = 0
         self._served_side_by_side: set[Route] = set()
@@ -81,8 +82,9 @@ class NodeHealth:
         server_count = sum(each.is_served for other, each in self._responses.items() if other.kind == route.kind)
         if error == CANNOT_SERVE:
             return server_count == 0
-        has_responded = outcome.status > 0
-        return not (has_responded and server_count == 1)
+        # Without a `leader` request, a follower looks like the broken one of two replicas.
+        is_answer_of_follower = self._knows_followers and outcome.status > 0 and server_count == 1
+        return not is_answer_of_follower
 
     def describe(self, route: Route) -> UnavailableOperation:
         """Return how a sick route has failed."""

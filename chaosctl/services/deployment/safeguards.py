@@ -52,7 +52,7 @@ class Safeguards:
         self._schedule = schedule
         self._recovery = recovery
         self._leaders = leaders
-        self._health = NodeHealth()
+        self._health = NodeHealth(knows_followers=leaders.are_tested)
         self._budget = DowntimeBudget(parts)
         self._scope = trio.CancelScope()
         self._may_stop_at_budget = not parts.experiment.whole_plan
@@ -124,7 +124,9 @@ class Safeguards:
             if self._clock.now_ns() >= deadline_ns and (sick := list(filter(self._health.is_sick, routes))):
                 return list(map(self._health.describe, sorted(sick)))
             self._recovery.send_probes(routes)
-            await self._parts.clients.finish_probes(next(pauses))
+            await self._clock.sleep(next(pauses))
+            # Clients keep probing a node that they have left, so some probe may always be in flight.
+            await self._parts.clients.finish_earlier_operations()
         if not self._leaders.are_tested:
             return []
         return await self._leaders.wait_for_agreement(max(0, deadline_ns - self._clock.now_ns()))

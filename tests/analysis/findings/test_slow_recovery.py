@@ -39,15 +39,16 @@ NOT_EXPLAINING = {
 MACHINES = EXPLAINING | NOT_EXPLAINING
 
 
-def service(events):
-    return RecordingBuilder(events, subject_kind="service", timeout=1, recovery=0).call("read", 0, 5)
+def service(events, **info):
+    return RecordingBuilder(events, subject_kind="service", timeout=1, recovery=0, **info).call("read", 0, 5)
 
 
-def outage(machine, outcome="fail:net-timeout", took_ms=1000, symptom="fails", **row):
+def outage(machine, outcome="fail:net-timeout", took_ms=1000, symptom="fails", *, has_endpoints=False, **row):
     """Return a run in which each read through n1 has ended like this, until the runner gave up."""
     unserved = [{"node": "n1", "kind": "read", "error": "error", "is_required": True, "symptom": symptom}]
     times_ns = {"since_ns": 10_000 * MS, "until_ns": 14_000 * MS, "timeout_ns": 4000 * MS}
-    run = service(MACHINES[machine] + runner_event("not_recovered", 14_000, unserved=unserved, **times_ns))
+    given_up = runner_event("not_recovered", 14_000, unserved=unserved, **times_ns)
+    run = service(MACHINES[machine] + given_up, has_endpoints=has_endpoints)
     for start_ms in range(10_000, 14_000, 1000):
         run.call("read", start_ms, start_ms + took_ms, outcome, **row)
     return run
@@ -95,3 +96,9 @@ def test_prompt_errors_fail_although_some_requests_time_out():
 def test_errors_of_a_follower_or_of_an_early_stage_do_not_prove_a_failure(node, from_ms):
     run = outage("starved").calls(10, "fail:temporarily-unavailable", from_ms=from_ms, node=node)
     assert run.check("progress").result == "unknown"
+
+
+@pytest.mark.parametrize("machine", EXPLAINING)
+def test_no_load_of_this_machine_explains_an_endpoint_that_refuses_connections(machine):
+    run = outage(machine, "fail:temporarily-unavailable", took_ms=1, no_connection=True, has_endpoints=True)
+    assert run.check("progress").result == "fail"

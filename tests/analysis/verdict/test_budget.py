@@ -15,10 +15,12 @@ STEP_MS = 20
 FAULT_MS = 10_000
 
 
-def run_with_outage(length_ms: int, *, nodes=("n1", "n2", "n3"), kinds=("read", "write"), healed=False) -> RunBuilder:
+def run_with_outage(
+    length_ms: int, *, nodes=("n1", "n2", "n3"), kinds=("read", "write"), healed=False, **info
+) -> RunBuilder:
     """Return a run until now, in which these kinds have failed at these nodes since the fault began."""
     now_ms = FAULT_MS + length_ms
-    run = RunBuilder(end_ms=now_ms, load_end_ns=now_ms * MS, grace=0)
+    run = RunBuilder(end_ms=now_ms, load_end_ns=now_ms * MS, grace=0, **info)
     for number, at_ms in enumerate(range(0, now_ms, STEP_MS)):
         node, f = f"n{number % 3 + 1}", ("read", "write")[number % 2]
         is_down = at_ms >= FAULT_MS and node in nodes and f in kinds
@@ -74,3 +76,17 @@ def test_a_stopped_run_fails_if_its_limit_is_exceeded_and_never_passes(limit_s, 
     assert (document.verdict, downtime.result, availability.result) == (verdict, verdict, "unknown")
     assert downtime.is_lower_bound or verdict == "unknown"
     assert document.exit_code != ExitCode.PASSED
+
+
+@pytest.mark.parametrize(
+    ("has_endpoints", "delay_ms", "verdict"), [(True, 100, "fail"), (True, 600, "unknown"), (False, 100, "unknown")]
+)
+def test_a_delay_of_this_machine_excuses_only_its_own_part_of_an_outage_elsewhere(has_endpoints, delay_ms, verdict):
+    run = run_with_outage(2000, healed=True, subject_kind="service", has_endpoints=has_endpoints)
+    delay = {"delays": [(FAULT_MS * MS, delay_ms * MS)], "delay_ns": delay_ms * MS, "timeout_ns": 20 * MS}
+    run.event(12_000, "runner", "machine_busy", role="runner", process="runner", timeout_key="timeout", **delay)
+    expect = ExpectTable(thresholds=[Threshold(metric="downtime", max=1)])
+
+    document = judge(run.recording, expect, [], measure(run.recording, ["downtime"]))
+
+    assert document.thresholds[0].result == verdict

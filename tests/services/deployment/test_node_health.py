@@ -41,7 +41,7 @@ def unproven(health: NodeHealth) -> str:
     ],
 )
 def test_a_node_must_serve_or_leave_that_to_another(responses, sick):
-    health = NodeHealth()
+    health = NodeHealth(knows_followers=True)
     respond(health, responses)
     assert unproven(health) == sick
 
@@ -55,7 +55,7 @@ def test_a_node_must_serve_or_leave_that_to_another(responses, sick):
     ],
 )
 def test_a_leader_may_change_but_an_equal_node_must_serve_again(before, after, sick):
-    health = NodeHealth()
+    health = NodeHealth(knows_followers=True)
     respond(health, before)
     health.learn_roles()
     respond(health, after)
@@ -63,7 +63,14 @@ def test_a_leader_may_change_but_an_equal_node_must_serve_again(before, after, s
 
 
 def test_requests_from_before_the_wait_prove_nothing():
-    health = NodeHealth()
+    health = NodeHealth(knows_followers=True)
     health.forget(now_ns=10)
     respond(health, "ok ok ok", sent_ns=9)
     assert unproven(health) == "n1 n2 n3"
+
+
+@pytest.mark.parametrize(("responses", "sick"), [("500 ok 500", "n1 n3"), ("refusal ok refusal", "")])
+def test_without_a_leader_request_only_a_declared_refusal_is_healthy(responses, sick):
+    health = NodeHealth(knows_followers=False)
+    respond(health, responses)
+    assert unproven(health) == sick

@@ -34,6 +34,7 @@ from chaosctl.recording.event_types.consensus import (
     LeaderClaim,
     LeaderSeen,
 )
+from chaosctl.recording.event_types.runner import NotRecovered
 from chaosctl.recording.events import events_of, node_events
 from chaosctl.recording.recording import Recording
 
@@ -107,9 +108,19 @@ class LeaderAgreement(Check):
             disagreed_since_ns = agreement.end_ns
 
         final_view = views[-1]
-        names = ", ".join(f"{node}: {final_view.leader_of(node) or 'none'}" for node in sorted(members))
-        why = f"At the end, the members disagree on the leader ({names})."
+        why = _describe_disagreement(recording, members, final_view)
         return overdue(why, *_view_evidence(recording, final_view), since_ns=disagreed_since_ns, waits_for=info.nodes)
+
+
+def _describe_disagreement(recording: Recording, members: set[str], view: LeaderChange) -> str:
+    """Return whom each member names, or only the nodes that are down, if all others agree."""
+    unavailable = {each.node for outage in events_of(recording, NotRecovered) for each in outage.unserved}
+    absent = {node for node in members & unavailable if not view.leader_of(node)}
+    named = {view.leader_of(node) for node in members - absent}
+    if absent and len(named) == 1 and named <= members - absent:
+        return f"At the end, {' and '.join(sorted(absent))} still served no requests, and named no leader."
+    names = ", ".join(f"{node}: {view.leader_of(node) or 'none'}" for node in sorted(members))
+    return f"At the end, the members disagree on the leader ({names})."
 
 
 def _members(recording: Recording) -> set[str]:

@@ -5,6 +5,7 @@ import json
 import pytest
 
 from tests.analysis.checks.recording_builder import MS, RecordingBuilder
+from tests.analysis.verdict.runner_events import runner_event
 
 
 def says(node, leader=None, own_id=None):
@@ -73,3 +74,12 @@ def test_a_field_in_which_healthy_followers_name_nobody_is_not_judged(events):
     result = agreement(events)
     assert result.result == "unknown"
     assert "names the leader" in result.why
+
+
+def test_a_node_that_stays_down_is_not_said_to_disagree():
+    unserved = [{"node": "n3", "kind": "read", "error": "refused", "is_required": True}]
+    given_up = runner_event(
+        "not_recovered", 6000, unserved=unserved, since_ns=2000 * MS, until_ns=6000 * MS, timeout_ns=1
+    )
+    result = agreement(f"{HEALTHY} @1500 n3 leader_answer values={{}}; {given_up}")
+    assert (result.result, "n3" in result.why, "n2" in result.why) == ("fail", True, False)
