@@ -29,6 +29,7 @@ from chaosctl.experiment.review_keys import (
     SHARED_KEYS,
     UNUSED_FAULT_KEYS,
     UNUSED_KEYS,
+    YEAR_S,
     ReviewFaultKeys,
     ReviewSystemKeys,
     report_misspelling,
@@ -37,11 +38,13 @@ from chaosctl.experiment.review_keys import (
 from chaosctl.experiment.short_forms import threshold_texts, write_out_thresholds
 from chaosctl.experiment.suggestions import find_misspelling, join_names, unknown_name_text
 from chaosctl.experiment.toml.diagnostics import Diagnostics, diagnostic_without_line
+from chaosctl.experiment.toml.fields import fields_by_key
 from chaosctl.experiment.toml.overrides import apply_overrides, parse_path
 from chaosctl.experiment.toml.parsing import decode, parse, read_experiment_file
 from chaosctl.experiment.toml.positions import KeyPath, Positions, locate
+from chaosctl.experiment.toml.quoted_names import reject_dotted_names
 from chaosctl.experiment.toml.tables import TableBuilder
-from chaosctl.experiment.values import TomlTable, children, parse_duration, short_toml_text
+from chaosctl.experiment.values import TomlTable, children, duration_text, parse_duration, short_toml_text
 from chaosctl.support.errors import BadInput, Diagnostic
 from chaosctl.support.extensions import FOREIGN_FILES
 from chaosctl.support.text import plural, safe_name
@@ -183,6 +186,8 @@ def _read_designs(data: TomlTable, diagnostics: Diagnostics) -> dict[str, TomlTa
         if not isinstance(changes, dict):
             problem = f"must be a table with the keys in which this design differs, not {short_toml_text(changes)}."
             diagnostics.add((DESIGNS, name), problem)
+            continue
+        reject_dotted_names(changes, fields_by_key(PatternExperiment), (DESIGNS, name), diagnostics)
         for path in SHARED_KEYS:
             if _has_path(changes, path):
                 problem = "is the same for all designs, so that they can be compared. Move it out of this design."
@@ -200,7 +205,7 @@ def _read_faults(data: TomlTable, catalogue: Catalogue, diagnostics: Diagnostics
         return []
 
     builder = TableBuilder(PatternExperiment, data, {}, catalogue, diagnostics)
-    faults = []
+    fault_by_path: dict[KeyPath, YearlyFault] = {}
     for number, table in enumerate(tables):
         path = ("faults", number)
         _check_fault_keys(table, path, diagnostics)
@@ -211,8 +216,24 @@ def _read_faults(data: TomlTable, catalogue: Catalogue, diagnostics: Diagnostics
         duration_s = _read_duration(table, path, diagnostics)
         if per_year and duration_s and not diagnostics.has_error_at(*path):
             keys = {key: value for key, value in table.items() if key != "duration"}
-            faults.append(YearlyFault(table["name"], per_year, duration_s, deepcopy(keys)))
-    return faults
+            fault_by_path[path] = YearlyFault(table["name"], per_year, duration_s, deepcopy(keys))
+    _check_year(fault_by_path, diagnostics)
+    return list(fault_by_path.values())
+
+
+def _check_year(fault_by_path: Mapping[KeyPath, YearlyFault], diagnostics: Diagnostics) -> None:
+    """Report faults that do not fit into a year, at the one that takes the most of it. Each fault runs alone."""
+    seconds_by_path = {path: fault.per_year * fault.duration_s for path, fault in fault_by_path.items()}
+    total_s = sum(seconds_by_path.values())
+    if total_s <= YEAR_S:
+        return
+    path = max(seconds_by_path, key=seconds_by_path.__getitem__)
+    fault = fault_by_path[path]
+    problem = f"{fault.per_year:g} times {duration_text(fault.duration_s)} is longer than a year"
+    if seconds_by_path[path] <= YEAR_S:
+        problem = f"the faults together last {total_s / 3600:,.0f}h, which is longer than a year"
+    advice = "Lower `per_year`, which is how often the fault happens in a year, or its `duration`."
+    diagnostics.add((*path, PER_YEAR), f"{problem} ({YEAR_S / 3600:,.0f}h). {advice}")
 
 
 def _check_fault_keys(table: TomlTable, path: KeyPath, diagnostics: Diagnostics) -> None:

@@ -19,6 +19,8 @@ DESIGNS = "designs"
 PER_YEAR = "per_year"
 OPERATOR_DELAY = "operator_delay"
 
+YEAR_S = 365.25 * 24 * 3600
+
 
 class ReviewKeys(TableModel):
     """The keys that a design review adds to the top of the file."""
@@ -41,7 +43,8 @@ class ReviewFaultKeys(TableModel):
 
     per_year: float | None = Field(None, gt=0)
     """How often the fault happens in a year, such as 0.2 for once in five years. This makes the file a design review
-    for `chaosctl compare`. Every fault then needs `per_year`, a `name` and its real `duration`, and runs alone."""
+    for `chaosctl compare`. Every fault then needs `per_year`, a `name` and its real `duration`, and runs alone.
+    All faults together must fit into a year."""
 
 
 KEYS_BY_TABLE: dict[str, type[TableModel]] = {"": ReviewKeys, "system": ReviewSystemKeys, "faults": ReviewFaultKeys}

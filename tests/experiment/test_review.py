@@ -1,5 +1,6 @@
 """The file of a design review: how its designs are merged, and that each mistake names its line and its design."""
 
+import re
 from pathlib import Path
 
 import jsonschema
@@ -7,6 +8,7 @@ import pytest
 import tomli
 
 from chaosctl.cli.schema import schema
+from chaosctl.experiment.load import load, load_file
 from chaosctl.experiment.review import load_review
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.search.compare.review_rows import load_rows
@@ -69,6 +71,18 @@ def test_an_override_wins_over_every_design_unless_it_names_one():
         ("per_year = 4", "peryear = 4", 5, ['"per_year"']),
         (", per_year = 4", "", 5, ["per_year", "missing"]),
         ("per_year = 4", "per_year = 0", 5, ["above 0"]),
+        ("per_year = 4", "per_year = 17533", 5, ["per_year", "longer than a year"]),
+        ("per_year = 4", "per_year = 17531", 5, ["per_year", "together"]),
+        ("per_year = 4", "per_year = 1e308", 5, ["per_year", "longer than a year"]),
+        ("per_year = 4", "per_year = inf", 5, ["per_year"]),
+        ("per_year = 4", "per_year = nan", 5, ["per_year"]),
+        ("per_year = 4", f"per_year = {10**400}", 5, ["per_year"]),
+        ('"30m"', '"9000h"', 5, ["duration"]),
+        ("per_year = 4", 'per_year = "1/5"', 5, ["0.2"]),
+        ("designs.warm", "designs.raft-2.1", 10, ['"raft-2.1"']),
+        ("designs.warm", "designs.mysql-8.0.36", 10, ['"mysql-8.0.36"']),
+        ("designs.warm", "designs.raft.big", 10, ['"raft.big"']),
+        ('disk.sync = "2ms"', 'network.regions = { a = ["n1"], us.east = ["n2"] }', 11, ['"us.east"']),
         ('name = "node", ', "", 5, ["name", "missing"]),
         ('duration = "30m", ', "", 5, ["duration", "missing"]),
         ("per_year = 4", 'per_year = 4, at = "1s"', 5, ["no effect"]),
@@ -83,6 +97,29 @@ def test_a_mistake_gives_one_error_at_its_line(old, new, line, words):
     (error,) = raised.value.diagnostics
     assert (error.file, error.line) == ("store.toml", line)
     assert all(word in f"{error.path}: {error.what}" for word in words), error
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "spelling"),
+    [
+        ("per_year = 4", "per_year = 1/5", "Write 0.2."),
+        ("per_year = 4", "per_year = 2 * 12", "Write 24."),
+        ("per_year = 4", "per_year = 1/0", "one number"),
+        ("per_year = 4", "per_year = 4/year", "one number"),
+        ("designs.warm", "designs.冷备", 'designs."冷备"'),
+        ("designs.warm", "designs.hot standby.network", 'designs."hot standby".network'),
+        ('disk.sync = "2ms"', 'network.regions = { a = ["n1"], 上海 = ["n2"] }', '"上海"'),
+        ('disk.sync = "2ms"', "[designs]\nraft+lease.system.nodes = 3", '"raft+lease".system.nodes'),
+    ],
+)
+def test_what_is_not_toml_gets_the_right_spelling(old, new, spelling):
+    with pytest.raises(BadInput, match=re.escape(spelling)):
+        load_file(write(old, new), catalogue())
+
+
+def test_the_name_of_a_service_with_a_dot_gets_its_quotes():
+    with pytest.raises(BadInput, match=r'quotes: "api\.v2"'):
+        load('[system.services.api.v2]\nstart = ["./api"]', catalogue())
 
 
 def test_an_operator_needs_a_pattern_with_a_failover_command():

@@ -216,6 +216,8 @@ def _with_typing_advice(message: str, written: str) -> str:
         message += f" It is escaped for HTML, so write {plain}."
     if number := re.search(r"\d+,\d{1,2}(?![\d,])", written):
         message += f" Write {number[0].replace(',', '.')} with a decimal point."
+    if fraction := re.fullmatch(r"""["']([0-9]{1,9}) ?/ ?([1-9][0-9]{0,8})["']""", written):
+        message += f" Write the fraction as {int(fraction[1]) / int(fraction[2]):g}."
     return message
 
 

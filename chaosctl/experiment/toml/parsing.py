@@ -14,6 +14,7 @@ import tomli
 from chaosctl.experiment.suggestions import similar_name
 from chaosctl.experiment.toml.diagnostics import Diagnostics, diagnostic_without_line
 from chaosctl.experiment.toml.positions import Span
+from chaosctl.experiment.toml.quoted_names import quoting_advice
 from chaosctl.experiment.values import TomlTable, children
 from chaosctl.support.error_messages import cannot_read
 from chaosctl.support.errors import BadInput, Diagnostic
@@ -41,11 +42,18 @@ _STRING_OR_COMMENT = r""""(?:[^"\\]|\\.)*+"?|'[^']*'?|#.*"""
 _VALUE_START = r"[=\[,]\s*+"
 _NUMBER = r"-?[0-9.]++"
 
+_ARITHMETIC = re.compile(rf"{_VALUE_START}(-?[0-9]+(?:\.[0-9]+)?)\s*([/*])\s*([0-9]+(?:\.[0-9]+)?)\s*(?:[,\]}}]|$)")
+"""A quotient or a product of two numbers, such as `per_year = 1/5`."""
+
+_KEY_PROBLEMS = ("Invalid initial character for a key", "Invalid statement", "Expected ']", "Expected '='")
+"""How tomli's messages begin for a character that a bare key cannot have."""
+
 _COMMON_ERRORS = (
     (rf"{_VALUE_START}({_NUMBER}\s*(?:ns|us|ms|s|m|h))\b", 'Write a duration in quotes: "{0}".'),
     (rf"{_VALUE_START}({_NUMBER}\s*%)", 'Write a percentage in quotes: "{0}".'),
     (rf"{_VALUE_START}({_NUMBER}\s*(?:[KMG]i)?B)\b", 'Write a size in quotes: "{0}".'),
     (rf"{_VALUE_START}({_NUMBER})\s*/\s*s", "Write a rate without its unit: {0}."),
+    (rf"{_VALUE_START}{_NUMBER}\s*[/*+×]", "Write one number, such as 4 or 0.2."),
     (r"=\s*-?[0-9]+[, ][0-9]+(?![\w-]*\s*=)", "Write a number as 1000 or 0.5, without a comma or a space."),
     (r"=\s*(\.[0-9]+)", "Write 0{0}."),
     (
@@ -219,12 +227,29 @@ def _advice(problem: str, line: int, column: int, lines: list[str]) -> str:
     if "\r" in text:
         return " Save the file with Unix line endings."
     bare_text = re.sub(_STRING_OR_COMMENT, lambda match: "" if match[0].startswith("#") else '""', text)
+    if problem.startswith(_KEY_PROBLEMS) and ":" not in bare_text and (advice := quoting_advice(text, column)):
+        return advice
+    if advice := _value_advice(bare_text):
+        return advice
+    is_unclosed = problem.startswith(("Unclosed array", "Unclosed inline")) or column > len(text)
+    return " A bracket or a quote is not closed." if is_unclosed else ""
+
+
+def _value_advice(bare_text: str) -> str:
+    """Return a hint for a common slip in a line without its strings and its comment, or else ""."""
+    if match := _ARITHMETIC.search(bare_text):
+        return _arithmetic_advice(float(match[1]), match[2], float(match[3]))
     for pattern, advice in _COMMON_ERRORS:
         if match := re.search(pattern, bare_text):
             return " " + advice.format(*match.groups())
-    if problem.startswith(("Unclosed array", "Unclosed inline")) or column > len(text):
-        return " A bracket or a quote is not closed."
     return ""
+
+
+def _arithmetic_advice(left: float, operator: str, right: float) -> str:
+    if operator == "/" and right == 0:
+        return " TOML has no arithmetic. Write one number, such as 0.2."
+    result = left / right if operator == "/" else left * right
+    return f" TOML has no arithmetic. Write {result:g}."
 
 
 def _duplicate_key_advice(text: str, line: int, lines: list[str]) -> str:
