@@ -41,11 +41,11 @@ def fill_cell(schedule: Schedule) -> FilledCell:
     schedule = outcome.schedule
     cell["failed_checks"] = failed_checks(outcome)
     for judged in outcome.verdict.thresholds:
-        result = ruling_on(judged, outcome).result.value
-        cell["thresholds"].append({"text": judged.text or judged.metric, "metric": judged.metric, "result": result})
+        text, ruling = judged.text or judged.metric, ruling_on(judged, outcome)
+        cell["thresholds"].append({"text": text, "metric": judged.metric, "result": ruling.result.value})
     cell["harms"] = [_harm_of(name, outcome) for name in outcome.harms]
-    cell["failing_share"] = outcome.failing_share
-    cell["is_partial_outage"] = outcome.failing_share > 0 and not any(map(outcome.stays_down, outcome.regions))
+    cell["failing_share"] = outcome.window.failing_share
+    cell["is_partial_outage"] = outcome.window.failing_share > 0 and not outcome.stays_down
     cell["bad_minutes"] = _estimate_of(outcome.bad_minutes)
     cell["lost_writes"] = _estimate_of(outcome.lost_writes)
     cell["rpo_s"] = _estimate_of(outcome.rpo_s) if outcome.rpo_s else None
@@ -110,18 +110,20 @@ def _seeds_needed(outcome: Outcome) -> int:
     """Another seed may draw a longer timeout, or a leader that the fault hits. An operator's delay is not drawn."""
     schedule, downtime = outcome.schedule, outcome.harms[DOWNTIME]
     timeout_s = schedule.timers.longest_timeout_s
-    if schedule.command or any(map(outcome.stays_down, outcome.regions)):
+    if schedule.command or outcome.stays_down:
         return 1
-    if downtime.high + timeout_s > downtime_limit_s(schedule.design) > downtime.high:
+    if not downtime.low and not schedule.timers.subject.pattern.leader_event:
+        return 1
+    if downtime.high + timeout_s > downtime_limit_s(schedule.design) > downtime.low:
         return SEEDS_FOR_TICK
     is_long = timeout_s > TIMEOUTS_IN_A_ROW * schedule.timeout_s
     return SEEDS_FOR_RANGE if is_long and downtime.low > schedule.timeout_s else 1
 
 
 def seeds_to_reach(of_seeds: Sequence[FilledCell]) -> int:
-    """Return how many seeds a cell should have next. Once it cannot get a tick, it needs only a range."""
+    """Return how many seeds a cell should have next. Once a seed has failed, it needs only a range."""
     needed = max(each.seeds_needed for each in of_seeds)
-    if len(of_seeds) >= SEEDS_FOR_RANGE and all(each.cell["verdict"] == "pass" for each in of_seeds):
+    if len(of_seeds) >= SEEDS_FOR_RANGE and not any(each.cell["failed_seeds"] for each in of_seeds):
         return needed
     return min(needed, SEEDS_FOR_RANGE)
 

@@ -5,8 +5,8 @@ lower bounds.
 """
 
 import math
+from collections.abc import Iterator
 from functools import cached_property
-from operator import attrgetter
 from typing import NamedTuple
 
 from chaosctl.analysis.facts.phases import Phases
@@ -16,23 +16,20 @@ from chaosctl.analysis.metrics.demand import Slice
 from chaosctl.analysis.metrics.outage_estimate import OutageEstimate
 from chaosctl.analysis.metrics.outages import outages_of
 from chaosctl.analysis.metrics.recovery_point import RecoveryPoint, SkippedTime, recovery_point_of
+from chaosctl.analysis.metrics.window import SIGMAS, Window
 from chaosctl.analysis.verdict.inconclusive import coverage_gaps
-from chaosctl.recording.calls import Call, workload_calls
+from chaosctl.recording.calls import workload_calls
 from chaosctl.runner.result import RunResult
 from chaosctl.search.review.document import DOWNTIME
 from chaosctl.search.review.schedule import Schedule
 from chaosctl.search.statistics import ALPHA, signed_rank_p_value
-from chaosctl.support.grouping import grouped
-from chaosctl.support.units import NS_PER_S, to_ns
+from chaosctl.support.units import NS_PER_S, S_PER_MINUTE, to_ns
 
 WAITS = ("in-doubt-time", "convergence-time", "lock-hold-time")
 """The metrics besides downtime that measure the longest of some waits, each of which a fault can prolong."""
 
 SLOWING_ALPHA = ALPHA / 50
 """The significance level of one cell, such that chance repeats a run in at most 5 % of the tables with 50 cells."""
-
-SIGMAS = 3
-"""A count from a sample is given with this many standard deviations, which cover 99.7 % of all samples."""
 
 
 class Bounds(NamedTuple):
@@ -53,13 +50,7 @@ class Outcome:
         self.faults = Phases.of(run.recording).faults
         self._start_ns = self.faults[0].start_ns if self.faults else to_ns(schedule.start_s)
         until_ns = self._start_ns + to_ns(schedule.length_s - schedule.timeout_s)
-        self._window = max(self._start_ns, until_ns - to_ns(schedule.window_s)), until_ns
-        # Earlier requests may have failed because no leader was elected yet.
-        self._calls = [call for call in workload_calls(run.recording) if call.ended_ns > self._start_ns]
-        self._steady_calls = [call for call in self._calls if self._is_in_window(call.due_ns)]
-
-    def _is_in_window(self, time_ns: int) -> bool:
-        return self._window[0] <= time_ns < self._window[1]
+        self.window = Window(run.recording, max(self._start_ns, until_ns - to_ns(schedule.window_s)), until_ns)
 
     # Whether the window stands for the rest.
 
@@ -71,32 +62,15 @@ class Outcome:
             return True
         if "cpu" in schedule.design.data or schedule.injected.may_worsen_with_time():
             return False
-        return self._fails_evenly() and not self._is_slowing() and not self._has_late_outage()
-
-    def _fails_evenly(self) -> bool:
-        """Return whether both halves of the window have the same ratio of failures, as far as chance allows."""
-        half = len(self._steady_calls) // 2
-        if not half:
-            return False
-        early, late = _failing_share(self._steady_calls[:half]), _failing_share(self._steady_calls[half:])
-        mean = (early + late) / 2
-        return abs(early - late) <= SIGMAS * math.sqrt(2 * mean * (1 - mean) / half)
-
-    def _is_slowing(self) -> bool:
-        """Return whether successes take longer in the second half of the window, as behind a queue that grows."""
-        successes = [call for call in self._steady_calls if call.is_in_time]
-        rises_ns = []
-        for calls in grouped(successes, attrgetter("kind", "home", "region")).values():
-            half = len(calls) // 2
-            rises_ns += [calls[index + half].latency_ns - calls[index].latency_ns for index in range(half)]
-        return signed_rank_p_value(rises_ns) <= SLOWING_ALPHA
+        is_slowing = signed_rank_p_value(self.window.latency_rises_ns()) <= SLOWING_ALPHA
+        return self.window.fails_evenly() and not is_slowing and not self._has_late_outage()
 
     def _has_late_outage(self) -> bool:
         """Return whether an outage began after every timer had fired once. It may recur, as when leaders flap."""
         schedule, timers = self.schedule, self.schedule.timers
         calm_ns = self._start_ns + to_ns(schedule.operator_s + timers.lag_s + timers.longest_s + schedule.timeout_s)
-        outages = [outage for region in self.regions for outage in self._outages(Slice(region=region))]
-        return any(each.is_proven and calm_ns < each.earliest_start_ns < self._window[1] for each in outages)
+        starts_ns = [outage.earliest_start_ns for outage in self._outages_of_regions() if outage.is_proven]
+        return any(calm_ns < start_ns < self.window.until_ns for start_ns in starts_ns)
 
     @property
     def _added_s(self) -> float:
@@ -112,24 +86,31 @@ class Outcome:
         """The regions that have clients, or "" for all clients."""
         return list(dict.fromkeys(self.schedule.design.experiment.workload.regions)) or [""]
 
-    def _outages(self, clients: Slice) -> list[OutageEstimate]:
-        return outages_of(self.recording).counted_for_slice(clients)
+    def _outages_of_regions(self) -> Iterator[OutageEstimate]:
+        for region in self.regions:
+            yield from outages_of(self.recording).counted_for_slice(Slice(region=region))
 
-    def _lasts(self, outage: OutageEstimate) -> bool:
-        """Return whether an outage fills the window: requests failed in it, and none succeeded."""
-        since_ns, until_ns = self._window
-        has_failures = any(call.ended_ns > since_ns for call in outage.missed)
-        return has_failures and outage.earliest_start_ns <= since_ns and until_ns <= outage.latest_end_ns
+    @property
+    def stays_down(self) -> bool:
+        """Whether a region may still be down when the fault of this run ends."""
+        return any(map(self.window.may_end_in, self._outages_of_regions()))
 
-    def stays_down(self, region: str) -> bool:
-        """Return whether a region may still be down when the fault of this run ends."""
-        outages = self._outages(Slice(region=region))
-        return any(each.is_proven and each.start_ns <= self._window[1] <= each.latest_end_ns for each in outages)
+    @cached_property
+    def harms(self) -> dict[str, Bounds]:
+        """The downtime of the worst region, and the other waits."""
+        return {DOWNTIME: self.worst_downtime(Slice()), **self.waits}
+
+    def worst_downtime(self, clients: Slice) -> Bounds:
+        """Return the downtime of these clients in their worst region, unless they are selected by their place."""
+        if clients.region or clients.side or clients.node:
+            return self.downtime(clients)
+        by_region = [self.downtime(clients._replace(region=region)) for region in self.regions]
+        return Bounds(max(each.low for each in by_region), max(each.high for each in by_region))
 
     def downtime(self, clients: Slice) -> Bounds:
         lows_s, highs_s = [0.0], []
-        for outage in self._outages(clients):
-            added_s = self._added_s if self._lasts(outage) else 0
+        for outage in outages_of(self.recording).counted_for_slice(clients):
+            added_s = self._added_s if self.window.is_filled_by(outage) else 0
             lows_s.append(outage.proven_s + added_s)
             highs_s.append(math.inf if outage.is_open else outage.gap_s + added_s)
         return self._proven(max(lows_s), max(highs_s, default=math.inf))
@@ -158,7 +139,8 @@ class Outcome:
 
     @cached_property
     def _recovery_point(self) -> RecoveryPoint | None:
-        return recovery_point_of(self.recording, SkippedTime(self._window, self._added_s))
+        steady = self.window.since_ns, self.window.until_ns
+        return recovery_point_of(self.recording, SkippedTime(steady, self._added_s))
 
     @property
     def rpo_s(self) -> Bounds | None:
@@ -174,23 +156,17 @@ class Outcome:
     def _weight(self, time_ns: int) -> float:
         """Return for how many real requests one at this time stands."""
         weight = self.schedule.weight(time_ns / NS_PER_S)
-        if self._is_in_window(time_ns) and self._steady_calls:
-            return weight + self._added_s * self.schedule.rate / len(self._steady_calls)
+        if time_ns in self.window and self.window.calls:
+            return weight + self._added_s * self.schedule.rate / len(self.window.calls)
         return weight
 
     @property
-    def failing_share(self) -> float:
-        return _failing_share(self._steady_calls)
-
-    @property
     def bad_minutes(self) -> Bounds:
-        """The failed requests, divided by those of a minute. Where only some fail, the window is a sample of them."""
-        failed_s = sum(self._weight(call.due_ns) for call in self._calls if not call.is_in_time) / self.schedule.rate
-        variance = 0.0
-        for calls in grouped(self._steady_calls, attrgetter("home", "region")).values():
-            variance += len(calls) * _failing_share(calls) * (1 - _failing_share(calls))
-        error_s = self._added_s * SIGMAS * math.sqrt(variance) / max(1, len(self._steady_calls))
-        return self._proven(max(0, failed_s - error_s) / 60, (failed_s + error_s) / 60)
+        """The failed requests, divided by those of a minute. Those before the fault may have waited for a leader."""
+        calls = [call for call in workload_calls(self.recording) if call.ended_ns > self._start_ns]
+        failed_s = sum(self._weight(call.due_ns) for call in calls if not call.is_in_time) / self.schedule.rate
+        error_s = self._added_s * self.window.failing_share_error
+        return self._proven(max(0, failed_s - error_s) / S_PER_MINUTE, (failed_s + error_s) / S_PER_MINUTE)
 
     @cached_property
     def lost_writes(self) -> Bounds:
@@ -202,19 +178,3 @@ class Outcome:
             return Bounds(low, math.inf)
         perhaps = losses.perhaps_count * max(weights, default=self.schedule.rate / self.schedule.thin_rate)
         return self._proven(low, math.ceil(sum(weights) + losses.unidentified + error + perhaps))
-
-    @cached_property
-    def harms(self) -> dict[str, Bounds]:
-        """The downtime of the worst region, and the other waits."""
-        return {DOWNTIME: self.worst_downtime(Slice()), **self.waits}
-
-    def worst_downtime(self, clients: Slice) -> Bounds:
-        """Return the downtime of these clients in their worst region, unless they are selected by their place."""
-        if clients.region or clients.side or clients.node:
-            return self.downtime(clients)
-        by_region = [self.downtime(clients._replace(region=region)) for region in self.regions]
-        return Bounds(max(each.low for each in by_region), max(each.high for each in by_region))
-
-
-def _failing_share(calls: list[Call]) -> float:
-    return sum(not call.is_in_time for call in calls) / len(calls) if calls else 0.0

@@ -20,6 +20,7 @@ class Ruling(NamedTuple):
     why: str = ""
     advice: str = ""
     option: str = ""
+    needs_whole_fault: bool = False
 
 
 def worst_ruling(rulings: Iterable[Ruling]) -> Ruling:
@@ -36,7 +37,9 @@ def rulings_of(outcome: Outcome) -> Iterator[Ruling]:
         why = "The fault began too late to last for its whole duration."
         yield Ruling(Verdict.UNKNOWN, why, "Raise workload.rate.", "workload.rate")
     if not outcome.is_conclusive:
-        yield Ruling(Verdict.UNKNOWN, "The start of the fault does not show what its rest does.")
+        yield Ruling(
+            Verdict.UNKNOWN, "The start of the fault does not show what its rest does.", needs_whole_fault=True
+        )
     for name, check in outcome.verdict.checks.items():
         yield Ruling(check.result, f"{name}: {check.claim}", check.advice)
     for judged in outcome.verdict.thresholds:
@@ -62,7 +65,7 @@ def ruling_on(judged: ThresholdResult, outcome: Outcome) -> Ruling:
     if not outcome.schedule.saves_work or judged.result == Verdict.UNKNOWN:  # A run may know of further doubts.
         return Ruling(judged.result, f"{name}: {judged.claim}", judged.advice)
     if value is None or value.low < minimum or value.high > maximum:
-        return Ruling(Verdict.UNKNOWN, f"{name}: only the whole fault at the full rate can decide this.")
+        return Ruling(Verdict.UNKNOWN, f"Only the whole fault can decide {name}.", needs_whole_fault=True)
     return Ruling(Verdict.PASS)
 
 

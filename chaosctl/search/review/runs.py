@@ -30,16 +30,30 @@ def run_of(schedule: Schedule) -> tuple[Outcome | None, Ruling]:
     except EventBudgetError:
         return None, _over_budget(schedule, [])
 
-    ruling = worst_ruling(rulings_of(outcome))
-    is_in_doubt = ruling.result == Verdict.UNKNOWN or not outcome.is_conclusive
-    if not (is_in_doubt and outcome.schedule.saves_work) or outcome.gaps:
-        return outcome, ruling
     try:
-        outcome = _simulate(replace(outcome.schedule, is_full=True), max_events)
+        if _is_too_thin(outcome):
+            outcome = _simulate(replace(outcome.schedule, may_thin=False), max_events)
+        if _needs_whole_fault(outcome):
+            outcome = _simulate(replace(outcome.schedule, is_full=True), max_events)
     except EventBudgetError:
+        ruling = worst_ruling(rulings_of(outcome))
         too_long = _over_budget(schedule, [Timer(schedule.fault.duration_s, "faults.duration")])
         return outcome, worst_ruling([too_long._replace(why=f"{ruling.why} {too_long.why}"), ruling])
     return outcome, worst_ruling(rulings_of(outcome))
+
+
+def _is_too_thin(outcome: Outcome) -> bool:
+    """Return whether the full rate may resolve a doubt, because it narrows all bounds."""
+    is_thin = outcome.schedule.thin_rate < outcome.schedule.rate
+    return is_thin and outcome.is_conclusive and worst_ruling(rulings_of(outcome)).result == Verdict.UNKNOWN
+
+
+def _needs_whole_fault(outcome: Outcome) -> bool:
+    """A cell that fails needs the whole fault only for its figures. No length helps a run that has tested nothing."""
+    rulings = list(rulings_of(outcome))
+    if outcome.gaps or (outcome.is_conclusive and worst_ruling(rulings).result == Verdict.FAIL):
+        return False
+    return any(ruling.needs_whole_fault for ruling in rulings)
 
 
 def _plan(schedule: Schedule, max_events: int | None) -> Plan:
@@ -69,7 +83,7 @@ def _with_operator(schedule: Schedule, max_events: int | None) -> Outcome:
     look = _simulate(replace(schedule, at_most_s=delay_s + schedule.timeout_s), max_events)
     if look.schedule.length_s < delay_s and not look.is_conclusive:
         look = _simulate(replace(look.schedule, is_full=True), max_events)
-    if any(map(look.stays_down, look.regions)):
+    if look.stays_down:
         subject = schedule.timers.subject
         for command in subject.pattern.outage_commands(subject.placement):
             outcome = _simulate(replace(schedule, command=command), max_events)

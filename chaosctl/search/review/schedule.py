@@ -45,6 +45,7 @@ class Schedule:
     seed: int
     is_full: bool = False
     """Whether the run has the whole fault, and the full rate throughout."""
+    may_thin: bool = True
     trigger: TomlTable | None = None
     """The `when` that aims the fault at a transaction."""
     command: OutageCommand | None = None
@@ -99,7 +100,7 @@ class Schedule:
 
     @cached_property
     def thin_rate(self) -> float:
-        if self.is_full or self.start_s + self.length_s < THIN_FROM_S:
+        if self.is_full or not self.may_thin or self.start_s + self.length_s < THIN_FROM_S:
             return self.rate
         return min(self.rate, max(region_count(self.design), REQUESTS_PER_LIMIT / downtime_limit_s(self.design)))
 
