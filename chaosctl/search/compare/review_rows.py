@@ -77,7 +77,7 @@ def _at_varied_value(error: Diagnostic, spec: ColumnSpec) -> Diagnostic:
 def _require_same_columns(review: Review, spec: ColumnSpec, first: Review, first_spec: ColumnSpec) -> None:
     if review.faults != first.faults:
         what = "faults"
-    elif review.designs[0].experiment.expect.thresholds != first.designs[0].experiment.expect.thresholds:
+    elif review.budget != first.budget:
         what = "thresholds"
     else:
         return
