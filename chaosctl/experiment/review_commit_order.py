@@ -14,6 +14,8 @@ from chaosctl.experiment.values import TomlTable, children, short_toml_text
 
 COMMITS_FIRST = "commits_first"
 
+SHOP_WORKLOAD = "order"
+
 DEFAULT_FIRST_SERVICE = "stock"
 """It is the service that rejects most orders, and in a transactional message only the first one can reject."""
 
@@ -35,20 +37,18 @@ def agreed_first_service(data: TomlTable, changes_by_design: Mapping[str, TomlTa
 
 
 def set_first_service(data: TomlTable, service: str, catalogue: Catalogue) -> None:
-    """Give a merged design this service, unless an override names another. In XA and TCC, none commits first."""
+    """Give a merged design this service, unless an override names another. In XA or one node, none is first."""
     name = selected_name(data, "system", "pattern", catalogue.patterns)
     if name is None:
         return
     pattern = catalogue.load_pattern(name)
     workload = dict(children(data.get("workload"))).get("kind")
-    if pattern.data_roles is None or pattern.data_roles.workload != workload:
-        return
     options = data["system"].get("options")
-    if not isinstance(options, dict):  # A shop needs options, so the loader reports this.
+    if workload != SHOP_WORKLOAD or not isinstance(options, dict):  # A shop needs options, so the loader reports this.
         return
     if COMMITS_FIRST not in pattern.options.__struct_fields__:
         options.pop(COMMITS_FIRST, None)
-    elif options.get("items"):
+    elif pattern.data_roles and options.get("items"):
         options.setdefault(COMMITS_FIRST, service)
 
 

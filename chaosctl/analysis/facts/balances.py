@@ -230,7 +230,8 @@ def legs_of(call: Call) -> Legs:
     """Return the changes that a transfer or an order asks for."""
     if call.verb == "transfer":
         transfer = transfer_of(call)
-        changes = {transfer.source: -transfer.amount, transfer.target: transfer.amount}
+        changes = {transfer.source: -transfer.amount}
+        changes[transfer.target] = changes.get(transfer.target, 0) + transfer.amount  # It may be the source.
     else:
         value = call.invoked.value
         customer = value["customer"]

@@ -31,11 +31,13 @@ from chaosctl.analysis.checks.transactions.transfers import legs_text
 from chaosctl.analysis.facts.balances import (
     Audit,
     Legs,
-    RequestedTransfer,
     balance_reads,
     calls_by_legs,
     final_audits,
+    legs_of,
+    nodes_missing_a_commit,
     opening_balances,
+    transfer_calls,
     transfer_of,
     unit_of,
     with_text_keys,
@@ -52,6 +54,7 @@ from chaosctl.analysis.findings.result import (
     most_severe,
     overdue,
     passed,
+    untested,
     violated,
 )
 from chaosctl.recording.calls import Call, calls_of
@@ -75,7 +78,9 @@ class ResponseMatchesOutcome(Check):
 
     def judge(self, recording: Recording) -> CheckResult:
         nodes_report_transactions = was_emitted(recording, "prepared")
-        return _judge_commits(recording) if nodes_report_transactions else _judge_balances(recording)
+        if not nodes_report_transactions:
+            return _judge_balances(recording)
+        return _find_erased_commits(recording) or _judge_commits(recording)
 
 
 def may_transfers_be_late(recording: Recording) -> bool:
@@ -85,6 +90,20 @@ def may_transfers_be_late(recording: Recording) -> bool:
 
 
 # Nodes that report their transactions.
+
+
+def _find_erased_commits(recording: Recording) -> CheckResult | None:
+    """Judge a node that holds all accounts by its balances, if its disk has lost commits that it has reported.
+
+    Such a node loses whole transactions, so its totals stay right, and `conservation` sees nothing.
+    """
+    opening = opening_balances(recording)
+    for audit in final_audits(recording):
+        if audit.balances.keys() == opening.keys() and audit.node in nodes_missing_a_commit(recording):
+            possible = [call for call in transfer_calls(recording) if call.outcome != "fail"]
+            why = f"The disk of {audit.node} has lost commits, and the balances do not show if any was acknowledged."
+            return _find_impossible_balance(audit, opening, possible) or untested(why)
+    return None
 
 
 def _judge_commits(recording: Recording) -> CheckResult:
@@ -249,13 +268,15 @@ def _judge_balances(recording: Recording) -> CheckResult:
     return passed("The final balances match the responses that clients received.", ok=acknowledged)
 
 
-def _possible_transfers(calls: list[Call]) -> list[RequestedTransfer] | None:
+def _possible_transfers(calls: list[Call]) -> list[Call] | None:
     """Return the transfers that were not refused, or None if one of them is malformed."""
     try:
         transfers = [transfer_of(call) for call in calls if call.outcome != "fail"]
     except ValueError:
         return None
-    return transfers if all(type(transfer.amount) is int for transfer in transfers) else None
+    if any(type(transfer.amount) is not int for transfer in transfers):
+        return None
+    return [transfer.call for transfer in transfers]
 
 
 def _last_read_as_audit(recording: Recording) -> list[Audit]:
@@ -269,9 +290,7 @@ def _last_read_as_audit(recording: Recording) -> list[Audit]:
     return [Audit(reads[-1].last.node, reads[-1], with_text_keys(reads[-1].result))]
 
 
-def _find_impossible_balance(
-    audit: Audit, opening: dict[str, int], transfers: list[RequestedTransfer]
-) -> CheckResult | None:
+def _find_impossible_balance(audit: Audit, opening: dict[str, int], transfers: list[Call]) -> CheckResult | None:
     """Find a balance that no choice of the transfers can explain.
 
     The audit must include a transfer that was acknowledged before the audit began. It may include any other transfer
@@ -280,12 +299,11 @@ def _find_impossible_balance(
     """
     lowest = Counter(opening)
     highest = Counter(opening)
-    for call, source, target, amount in transfers:
-        lowest[source] -= amount
-        highest[target] += amount
-        if call.outcome == "ok" and call.last.time < audit.call.invoked.time:
-            highest[source] -= amount
-            lowest[target] += amount
+    for call in transfers:
+        is_included = call.outcome == "ok" and call.last.time < audit.call.invoked.time
+        for account, change in legs_of(call):
+            lowest[account] += change if is_included else min(change, 0)
+            highest[account] += change if is_included else max(change, 0)
 
     for account, balance in audit.balances.items():
         if account in opening and not lowest[account] <= balance <= highest[account]:
@@ -293,13 +311,14 @@ def _find_impossible_balance(
             why = f"At the end, {account} holds {balance}, but after the acknowledged transfers it must hold {bound}."
             related = [
                 operation_evidence(call.last, f"acknowledged: {value_text(call.invoked.value)}")
-                for call, source, target, _ in transfers
-                if call.outcome == "ok" and account in (source, target)
+                for call in transfers
+                if call.outcome == "ok" and account in dict(legs_of(call))
             ]
             finding = violated(why, audit_evidence(audit), *related[-MAX_EXAMPLES:])
             discrepancy = max(lowest[account] - balance, balance - highest[account])
             effect = f"too little on {account}" if balance < lowest[account] else f"too much on {account}"
-            damage = Damage(discrepancy, "unit of money", effect, is_lower_bound=lowest[account] != highest[account])
+            unit = f"unit of {unit_of(account)}"
+            damage = Damage(discrepancy, unit, effect, is_lower_bound=lowest[account] != highest[account])
             row = ComparedValue(account, bound, balance, opening[account])
             return finding.with_damage(damage).with_comparison("Final balances", row)
     return None
