@@ -35,6 +35,7 @@ from chaosctl.experiment.review_keys import (
     report_misspelling,
     review_paths,
 )
+from chaosctl.experiment.review_one_node import OneNode
 from chaosctl.experiment.short_forms import threshold_texts, write_out_thresholds
 from chaosctl.experiment.suggestions import find_misspelling, join_names, unknown_name_text
 from chaosctl.experiment.toml.diagnostics import Diagnostics, diagnostic_without_line
@@ -79,6 +80,12 @@ class Design:
     operator_delay_s: float | None
     budget: list[Threshold]
     """All thresholds, in the order of the file."""
+    one_node_faults: Mapping[str, TomlTable | None]
+    """If the design has one node, the `fault_keys` of each fault by its name."""
+
+    def fault_keys(self, fault: YearlyFault) -> TomlTable | None:
+        """Return the table of a fault in this design's names, or None if the design lacks what the fault would hit."""
+        return self.one_node_faults.get(fault.name, fault.keys)
 
 
 @dataclass(frozen=True)
@@ -145,6 +152,14 @@ def is_review(path: Path | str, overrides: Sequence[str] = ()) -> bool:
         if isinstance(fault, dict) and find_misspelling(PER_YEAR, fault):
             return True  # The loader of experiments could not suggest this key.
     return any(review_paths(data))
+
+
+def without_fault(data: TomlTable, design: Design) -> TomlTable:
+    """Return the tables of a run of `design` that no fault touches. The thresholds that are about a fault go."""
+    expect = data.get("expect", {})
+    pairs = zip(expect.get("thresholds", []), design.experiment.expect.thresholds, strict=True)
+    thresholds = [written for written, each in pairs if each.phase == "all" and not each.fault and not each.side]
+    return data | {"expect": expect | {"thresholds": thresholds}, GENERATED: {"drawn_faults": True}}
 
 
 def _path_of(override: str) -> KeyPath:
@@ -284,11 +299,14 @@ class _Source:
 
 def _load_designs(source: _Source, changes_by_design: Mapping[str, TomlTable]) -> list[Design]:
     """Load every design. Raises BadInput with each error once, and with the designs that have it."""
+    all_data = [_merged(source.data, changes) for changes in changes_by_design.values()]
+    for data in all_data:
+        apply_overrides(data, source.overrides, PatternExperiment)  # `_load_design` reports their errors.
     designs = []
     names_by_error: dict[Diagnostic, list[str]] = {}
     for name, changes in changes_by_design.items():
         try:
-            designs.append(_load_design(source, name, changes))
+            designs.append(_load_design(source, name, changes, all_data))
         except BadInput as error:
             for diagnostic in error.diagnostics:
                 names_by_error.setdefault(_for_review(diagnostic, name, source.diagnostics), []).append(name)
@@ -313,7 +331,7 @@ def _with_designs(error: Diagnostic, names: Sequence[str], changes_by_design: Ma
     return replace(error, what=f"in {subject}: {error.what}")
 
 
-def _load_design(source: _Source, name: str, changes: TomlTable) -> Design:
+def _load_design(source: _Source, name: str, changes: TomlTable, all_data: Sequence[TomlTable]) -> Design:
     data = _merged(source.data, changes)
     diagnostics = _diagnostics_of_design(source.diagnostics, name, changes)
     write_out_thresholds(data, diagnostics)  # So that `--set expect.thresholds[0].max=1s` finds a table.
@@ -321,6 +339,8 @@ def _load_design(source: _Source, name: str, changes: TomlTable) -> Design:
     _restore_threshold_texts(data)
     set_first_service(data, source.first_service, source.catalogue)
     _check_design_keys(data, source.catalogue, diagnostics)
+    one_node = OneNode.of(data, all_data, source.catalogue)
+    one_node_faults = one_node.fit(changes) if one_node else {}
     operator_delay_s = _read_operator_delay(data, source.catalogue, diagnostics)
     workload = data.setdefault("workload", {})
     if isinstance(workload, dict) and workload.setdefault("rate", DEFAULT_RATE) == 0:
@@ -338,7 +358,7 @@ def _load_design(source: _Source, name: str, changes: TomlTable) -> Design:
         data["code_folder"] = with_faults.code_folder
     del data["faults"]
     budget = take_budget(data, with_faults.expect.thresholds)
-    return Design(name, data, _load_without_faults(data, source), operator_delay_s, budget)
+    return Design(name, data, _load_without_faults(data, source), operator_delay_s, budget, one_node_faults)
 
 
 def _has_outage_commands(experiment: PatternExperiment, catalogue: Catalogue) -> bool:

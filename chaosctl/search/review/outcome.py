@@ -60,7 +60,7 @@ class Outcome:
         schedule = self.schedule
         if not schedule.saves_work:
             return True
-        if "cpu" in schedule.design.data or schedule.injected.may_worsen_with_time():
+        if "cpu" in schedule.design.data or (schedule.injected and schedule.injected.may_worsen_with_time()):
             return False
         is_slowing = signed_rank_p_value(self.window.latency_rises_ns()) <= SLOWING_ALPHA
         return self.window.fails_evenly() and not is_slowing and not self._has_late_outage()

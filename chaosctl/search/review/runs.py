@@ -66,7 +66,8 @@ def _simulate(schedule: Schedule, max_events: int | None) -> Outcome:
 
 def _aimed(schedule: Schedule, max_events: int | None) -> Schedule:
     """Let the fault catch a transaction halfway. Under real load it always would, but not at a review's low rate."""
-    if schedule.timers.subject.pattern.vulnerable_step is None or "when" in schedule.fault.keys:
+    keys = schedule.fault_keys
+    if schedule.timers.subject.pattern.vulnerable_step is None or keys is None or "when" in keys:
         return schedule
     plan = _plan(replace(schedule, is_full=False, at_most_s=schedule.timeout_s), max_events)
     plan = replace(plan, experiment=plan.experiment.model_copy(update={"grace": 0, "settle": 0}))

@@ -13,7 +13,7 @@ from functools import cached_property
 from random import Random
 
 from chaosctl.experiment.load import load
-from chaosctl.experiment.review import Design, YearlyFault
+from chaosctl.experiment.review import Design, YearlyFault, without_fault
 from chaosctl.experiment.toml.dump import dump_tables
 from chaosctl.experiment.values import TomlTable, duration_text
 from chaosctl.faults.fault import Fault
@@ -53,16 +53,23 @@ class Schedule:
     at_most_s: float = float("inf")
     """Ends the fault early, in a run that only looks ahead."""
 
+    @property
+    def fault_keys(self) -> TomlTable | None:
+        """None if the fault does not touch the design. The run then has no fault."""
+        return self.design.fault_keys(self.fault)
+
     @cached_property
-    def injected(self) -> Fault:
-        table = self.fault.keys | {"duration": "1s"}  # Any length makes the table complete.
+    def injected(self) -> Fault | None:
+        if self.fault_keys is None:
+            return None
+        table = self.fault_keys | {"duration": "1s"}  # Any length makes the table complete.
         [injected] = load(dump_tables(self.design.data | {"faults": [table]}), catalogue()).faults
         assert isinstance(injected, Fault), "the loader gives each table its kind"
         return injected
 
     @cached_property
     def timers(self) -> Timers:
-        return Timers(self.design, self.injected.time_shift_s())
+        return Timers(self.design, self.injected.time_shift_s() if self.injected else 0)
 
     @property
     def timeout_s(self) -> float:
@@ -140,8 +147,10 @@ class Schedule:
         data["grace"] = time_text(self.timers.reaction_s + AFTER_S)
         if self.thin_rate < self.rate:
             data["workload"] |= {"rate": self.thin_rate, "stages": stages(self.busy_spans, self.thin_rate, self.rate)}
+        if self.fault_keys is None:
+            return dump_tables(without_fault(data, self.design))
 
-        fault = self.fault.keys | {"at": time_text(self.start_s), "duration": duration_text(self.length_s)}
+        fault = self.fault_keys | {"at": time_text(self.start_s), "duration": duration_text(self.length_s)}
         if self.trigger:
             fault["when"] = self.trigger
         data["faults"] = [fault]
@@ -152,7 +161,9 @@ class Schedule:
 
     def _description(self) -> str:
         sentences = [f"The cell {self.design.name}/{self.fault.name} of a design review."]
-        if self.skipped_s:
+        if self.fault_keys is None:
+            sentences.append("The design lacks what this fault would hit, so the run has no fault.")
+        elif self.skipped_s:
             whole = duration_text(self.fault.duration_s)
             sentences.append(f"This run has the first {self.length_s:.0f}s of the fault's {whole}, and skips the rest.")
         if self.thin_rate < self.rate:
