@@ -1,6 +1,7 @@
 """Units of time. Clocks and recordings count whole nanoseconds, while experiment files and reports use seconds."""
 
 NS_PER_MS = 1_000_000
+MS_PER_S = 1000
 S_PER_MINUTE = 60
 S_PER_HOUR = 3600
 NS_PER_S = 1_000_000_000

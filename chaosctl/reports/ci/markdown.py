@@ -19,7 +19,7 @@ from rich.console import Console
 from chaosctl.recording.files.origin import distinct_name
 from chaosctl.recording.files.search_documents import CompareDocument
 from chaosctl.recording.files.stored_run import StoredRun
-from chaosctl.reports.screen.blocks import PER_YEAR, Matrix, MatrixRow, Screen
+from chaosctl.reports.screen.blocks import PER_YEAR, Matrix, MatrixFact, MatrixRow, Screen
 from chaosctl.reports.screen.layout import screen_text
 from chaosctl.reports.screen.of_run import screen_of
 from chaosctl.reports.searches.compare_screen import compare_screen, variant_table
@@ -136,13 +136,18 @@ def _without_references(markup: str) -> str:
 
 def _matrix_table(matrix: Matrix) -> str:
     """Return one row for each design. Markdown has no lines within a row, so each sum of a year gets a column."""
-    summed = list(dict.fromkeys(line.label for row in matrix.rows for line in row.lines if line.per_year))
-    rows = [["design", *map(", ".join, matrix.headings), *(f"{label} {PER_YEAR}" for label in summed)]]
-    for row in matrix.rows:
-        sums = {line.label: line.per_year for line in row.lines}
+    sums_by_row = [{line.sum_label or line.label: line.per_year for line in row.lines} for row in matrix.rows]
+    summed = list(dict.fromkeys(label for sums in sums_by_row for label in sums if sums[label]))
+    headings = [*map(", ".join, matrix.headings), *(f"{label} {PER_YEAR}" for label in summed)]
+    rows = [["design", *headings, *(join_nonempty(" ", *heading) for heading in matrix.facts)]]
+    for row, sums, *facts in zip(matrix.rows, sums_by_row, *matrix.facts.values(), strict=True):
         cells = [_matrix_cell(row, number) for number in range(len(matrix.headings))]
-        rows.append([row.name, *cells, *(sums.get(label, "") for label in summed)])
+        rows.append([row.name, *cells, *(sums.get(label, "") for label in summed), *map(_matrix_fact, facts)])
     return table(rows, text_columns=1 + len(matrix.headings))
+
+
+def _matrix_fact(fact: MatrixFact) -> str:
+    return join_nonempty(" ", UNICODE.verdicts[fact.result] if fact.result else "", fact.text)
 
 
 def _matrix_cell(row: MatrixRow, number: int) -> str:

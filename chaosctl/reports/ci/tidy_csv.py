@@ -18,15 +18,16 @@ from itertools import chain
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple, Self
 
-from chaosctl.analysis.facts.phases import ALL
+from chaosctl.analysis.facts.phases import ALL, BEFORE
 from chaosctl.analysis.metrics import load
 from chaosctl.recording.files.measurements import REGION_PREFIX, MetricKey
 from chaosctl.recording.files.origin import read_origin
 from chaosctl.recording.files.search_documents import LabelPart
 from chaosctl.recording.files.stored_run import read_run
 from chaosctl.reports.searches.search_result import search_result_file
-from chaosctl.search.review.document import Estimate, ReviewCell, ReviewDocument, ReviewedFault
+from chaosctl.search.review.document import Estimate, ReviewCell, ReviewDocument, ReviewedDesign, ReviewedFault
 from chaosctl.support.text import escape_controls
+from chaosctl.support.units import MS_PER_S
 
 if TYPE_CHECKING:
     from chaosctl.search.sweep import Sweep
@@ -74,7 +75,7 @@ class MeasuredRun:
     seed: int | None = None
     verdict: str = "error"
     caveat: str = ""
-    """A reason to distrust the values: "incomplete", "busy-machine" or "projected". Empty if there is none."""
+    """A reason to distrust the values: "incomplete", "busy-machine", "skipped" or "projected", or else empty."""
     run: str = ""
     """The folder of the run, if it has one."""
     label: Sequence[LabelPart] = ()
@@ -154,26 +155,54 @@ def runs_of_sweep(sweep: "Sweep", variant: str, label: Sequence[LabelPart] = ())
 
 
 def runs_of_review(document: ReviewDocument) -> Iterator[MeasuredRun]:
-    """Yield each cell, with the values of one occurrence of its fault."""
+    """Yield each cell, with the values of one occurrence of its fault, and those of its design."""
     for design in document["designs"]:
         for fault, cell in zip(document["faults"], design["cells"], strict=True):
             label = [LabelPart(key="design", value=design["name"]), LabelPart(key="fault", value=fault["name"])]
-            caveat = "projected" if cell["skipped_s"] else ""
-            values = _values_of_cell(cell, fault)
+            caveat = _caveat_of(cell)
+            values = _values_of_cell(cell, fault) | _values_of_design(design)
             yield MeasuredRun(
                 document["name"], design["name"], cell["seed"], cell["verdict"], caveat, label=label, values=values
             )
 
 
+def _caveat_of(cell: ReviewCell) -> str:
+    if cell["skipped_s"] is None:
+        return "projected"
+    return "skipped" if cell["skipped_s"] else ""
+
+
+def _exactly(value: float | None, unit: str) -> Measurement:
+    return Measurement.of(value, unit, (), is_lower_bound=False)
+
+
+def _values_of_design(design: ReviewedDesign) -> dict[MetricKey, Measurement]:
+    values = {
+        MetricKey("nodes", ALL): _exactly(design["nodes"], "count"),
+        MetricKey("yearly-availability", ALL): Measurement.of_estimate(design["year"]["availability"], "share"),
+    }
+    if latency := design["write_latency"]:
+        values[MetricKey("write-latency-p50", BEFORE)] = _exactly(latency["p50_s"] * MS_PER_S, "ms")
+        values[MetricKey("write-latency-p99", BEFORE)] = _exactly(latency["p99_s"] * MS_PER_S, "ms")
+    return values
+
+
 def _values_of_cell(cell: ReviewCell, fault: ReviewedFault) -> dict[MetricKey, Measurement]:
     by_name = {
-        "per-year": Measurement.of(fault["per_year"], "count", (), is_lower_bound=False),
-        "duration": Measurement.of(fault["duration_s"], "s", (), is_lower_bound=False),
+        "per-year": _exactly(fault["per_year"], "count"),
+        "duration": _exactly(fault["duration_s"], "s"),
+        "skipped-time": _exactly(cell["skipped_s"], "s"),
+        "seeds": _exactly(cell["seeds"], "count"),
+        "failed-seeds": _exactly(cell["failed_seeds"], "count"),
         "bad-minutes": Measurement.of_estimate(cell["bad_minutes"], "min"),
         "lost-writes": Measurement.of_estimate(cell["lost_writes"], "count"),
+        "rpo": Measurement.of_estimate(cell["rpo_s"], "s"),
     }
     if cell["harms"]:
-        by_name["failing-share"] = Measurement.of(cell["failing_share"], "share", (), is_lower_bound=False)
+        by_name["failing-share"] = _exactly(cell["failing_share"], "share")
+    if cell["harms"] and cell["permanent_damage"] is not None:
+        by_name["all-data-lost"] = _exactly(1 if cell["loses_all_data"] else 0, "count")
+        by_name["permanent-damage"] = _exactly(1 if cell["permanent_damage"] else 0, "count")
     values = {MetricKey(name, ALL): value for name, value in by_name.items()}
     for harm in cell["harms"]:
         for slices in [(), *((REGION_PREFIX + region,) for region in harm["regions"])]:

@@ -80,6 +80,8 @@ class MatrixLine(NamedTuple):
     label: str
     cells: Sequence[str]
     per_year: str = ""
+    sum_label: str = ""
+    """What `per_year` counts, if that is not what `label` says."""
 
 
 class MatrixRow(NamedTuple):
@@ -98,12 +100,21 @@ class MatrixRow(NamedTuple):
         return [line for line in self.lines[1:] if any(line.cells) or line.per_year != "0"]
 
 
+class MatrixFact(NamedTuple):
+    """A value of a whole design, with a sign if the budget limits it."""
+
+    text: str
+    result: Verdict | None = None
+
+
 class Matrix(NamedTuple):
     """Designs against faults."""
 
     headings: Sequence[tuple[str, str]]
     """The name of each fault, and how often it strikes for how long."""
     rows: Sequence[MatrixRow]
+    facts: Mapping[tuple[str, str], Sequence[MatrixFact]] = {}
+    """The columns after the sums of a year, by the two parts of their headings. Each has a value for each row."""
 
 
 class TrendRun(NamedTuple):

@@ -75,7 +75,8 @@ def screen_lines(screen: Screen, symbols: Symbols, *, is_whole: bool = False) ->
     last_lines = list(_last_lines(screen, symbols, _note_lines(screen, ROWS - taken_rows), is_whole=is_whole))
     free_rows = sys.maxsize if is_whole else ROWS - 1 - sum(map(len, [*blocks, screen.steps, last_lines]))
     own_rows = ANSWER_LINES + 1 if screen.tells_origin else ANSWER_LINES
-    answer = _answer_lines(screen.answer, symbols, own_rows, limit=max(own_rows, free_rows))
+    answer_rows = ROWS if screen.matrix else max(own_rows, free_rows)  # Its end names the undecided designs.
+    answer = _answer_lines(screen.answer, symbols, own_rows, limit=max(answer_rows, free_rows))
     steps = _step_lines(screen.steps, symbols, free_rows - len(answer))
     lines = [*alert_lines(screen.alerts), headline_text(screen.headline, symbols), *answer]
     spare_rows = free_rows - len(answer) - (len(steps) - len(screen.steps))

@@ -1,9 +1,9 @@
 """Draws a `Matrix` as lines of text. Columns that do not fit beside each other continue in a further block.
 
-              leader-crash  link-cut       per year
-              4 × 30 min    6 × 10 min
-hot           ✓ 0.6–1.4 s   ✗ 0.6–1.4 s        11 s
-  writes lost                 for 10 min    ~20,000
+              leader-crash  link-cut       per year  nodes  write
+              4 × 30 min    6 × 10 min                      p99
+hot           ✓ 0.6–1.4 s   ✗ 0.6–1.4 s        11 s      2  62 ms
+  writes lost                 10 min         60 min
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -14,7 +14,7 @@ from rich.text import Text
 from chaosctl.recording.files.verdict_document import Verdict
 from chaosctl.reports.screen.blocks import PER_YEAR, Matrix
 from chaosctl.reports.wording.symbols import Symbols
-from chaosctl.support.text import align_right, text_width
+from chaosctl.support.text import text_width
 
 GAP = "  "
 SIGN_WIDTH = 2
@@ -30,12 +30,13 @@ def matrix_lines(matrix: Matrix, width: int, symbols: Symbols, styles: Mapping[V
     totals = [PER_YEAR, ""]
     for row in matrix.rows:
         totals += [symbols.spell(line.per_year) for line in (row.lines[0], *row.further_lines)]
-    total_width = max(map(text_width, totals))
-    columns.append([Text(align_right(total, total_width)) for total in totals])
+    columns.append(_aligned_right(list(map(Text, totals))))
+    facts = [_fact_column(matrix, heading, symbols, styles) for heading in matrix.facts]
 
     labels, name_width = _labels(matrix)
-    blocks = _blocks(columns, width - name_width)
-    with_broken_names = _blocks(list(map(_with_broken_name, columns)), width - name_width)
+    blocks = _blocks(columns, facts, width - name_width)
+    lowered_facts = [[Text(), *column] for column in facts]
+    with_broken_names = _blocks(list(map(_with_broken_name, columns)), lowered_facts, width - name_width)
     if len(with_broken_names) < len(blocks):
         blocks = with_broken_names
     for number, block in enumerate(blocks):
@@ -64,6 +65,21 @@ def _fault_column(matrix: Matrix, number: int, symbols: Symbols, styles: Mapping
     return column
 
 
+def _fact_column(
+    matrix: Matrix, heading: tuple[str, str], symbols: Symbols, styles: Mapping[Verdict | None, str]
+) -> Column:
+    column = [Text(symbols.spell(part)) for part in heading]
+    for row, (text, result) in zip(matrix.rows, matrix.facts[heading], strict=True):
+        sign = Text(f"{symbols.verdicts[result]} ", styles[result]) if result else Text()
+        column += [Text.assemble(sign, symbols.spell(text)), *(Text() for _ in row.further_lines)]
+    has_signs = any(fact.result for fact in matrix.facts[heading])
+    return column if has_signs else _aligned_right(column)
+
+
+def _aligned_right(column: Column) -> Column:
+    return [Text.assemble(" " * (_width(column) - cell.cell_len), cell) for cell in column]
+
+
 def _with_broken_name(column: Column) -> Column:
     """Give the name a second line, and use it after the last hyphen if the name is what makes the column wide."""
     name, *others = column
@@ -73,13 +89,13 @@ def _with_broken_name(column: Column) -> Column:
     return [Text(start + hyphen), Text(end), *others]
 
 
-def _blocks(columns: Sequence[Column], room: int) -> list[list[Column]]:
-    """Fill one block after the other. The sums, which come last, never stand alone."""
-    *faults, last_fault, totals = columns
+def _blocks(columns: Sequence[Column], facts: list[Column], room: int) -> list[list[Column]]:
+    """Fill one block after the other. The sums, which are the last of `columns`, never stand alone."""
+    *faults, totals = columns
     blocks: list[list[Column]] = [[]]
-    for group in [*([fault] for fault in faults), [last_fault, totals]]:
+    for group in [*([fault] for fault in faults[:-1]), [*faults[-1:], totals], facts]:
         needed = sum(_width(column) + len(GAP) for column in chain(blocks[-1], group)) - len(GAP)
-        if blocks[-1] and needed > room:
+        if blocks[-1] and group and needed > room:
             blocks.append([])
         blocks[-1] += group
     return blocks

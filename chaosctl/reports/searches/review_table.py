@@ -2,54 +2,73 @@
 
 The first line of a row has the downtime of the worst region, and ends with the bad minutes of a year. A further line
 appears for each other harm that lasts, and for whatever else has failed, so that every cross has its reason beside it.
+The last columns have what belongs to no fault: the availability of a year, and the price of a normal day.
 """
 
 import math
 from collections.abc import Mapping, Sequence
 
 from chaosctl.recording.files.verdict_document import Verdict
-from chaosctl.reports.screen.blocks import Matrix, MatrixLine, MatrixRow
+from chaosctl.reports.screen.blocks import PER_YEAR, Matrix, MatrixFact, MatrixLine, MatrixRow
 from chaosctl.reports.wording.formatting import join_nonempty
 from chaosctl.reports.wording.numbers import long_time_text, value_text
-from chaosctl.search.review.document import LOSS_TIME, Estimate, Harm, ReviewCell, ReviewDocument, ReviewedDesign
+from chaosctl.search.review.document import (
+    DOWNTIME,
+    DesignThreshold,
+    Estimate,
+    Harm,
+    ReviewCell,
+    ReviewDocument,
+    ReviewedDesign,
+)
 from chaosctl.support.text import printable
-from chaosctl.support.units import S_PER_MINUTE
+from chaosctl.support.units import MS_PER_S, S_PER_MINUTE
 
-DOWNTIME = "downtime"
-LOST_WRITES = "lost-writes"
+LOSS_METRICS = ("lost-writes", "rpo")
+CONVERGENCE = "convergence-time"
+
+ALL_DATA = "all data"
+FOR_EVER = "for ever"
 UNKNOWN = "?"
 
-STORE_LABELS = {"in-doubt-time": "in doubt", "lock-hold-time": "rows locked", "convergence-time": "stale"}
-TRANSACTION_LABELS = {**STORE_LABELS, "convergence-time": "partial commit"}
+MAX_NINES = 6
+"""A year with six nines has 32 bad seconds, so two more digits show a third of a second."""
+
+STORE_LABELS = {"in-doubt-time": "in doubt", "lock-hold-time": "rows locked", CONVERGENCE: "stale"}
+TRANSACTION_LABELS = {**STORE_LABELS, CONVERGENCE: "partial commit"}
 """Any other harm has the name of its metric."""
 
 
-def review_table(document: ReviewDocument, pages: Mapping[str, str]) -> Matrix | None:
-    """Return the table without the harmless faults, or None if all are. `pages` has the link for each run folder."""
-    shown = [number for number, fault in enumerate(document["faults"]) if not fault["is_harmless"]]
-    if not shown:
-        return None
+def review_table(document: ReviewDocument, pages: Mapping[str, str]) -> Matrix:
+    """Return the table without the harmless faults, unless all are. `pages` has the link for each run folder."""
+    faults = document["faults"]
+    shown = [number for number, fault in enumerate(faults) if not fault["is_harmless"]] or range(len(faults))
     headings = []
     for number in shown:
-        fault = document["faults"][number]
+        fault = faults[number]
         how_often = f"{fault['per_year']:g} × {long_time_text(fault['duration_s'], fault['duration_s'])}"
         headings.append((printable(fault["name"]), how_often))
     rows = [_row(design, [design["cells"][number] for number in shown], pages) for design in document["designs"]]
-    return Matrix(headings, rows)
+    return Matrix(headings, rows, _facts(document["designs"]))
 
 
 def _row(design: ReviewedDesign, cells: Sequence[ReviewCell], pages: Mapping[str, str]) -> MatrixRow:
     year = design["year"]
-    downtime = MatrixLine("down", list(map(_downtime, cells)), _sum_text(year["bad_minutes"], unit_s=S_PER_MINUTE))
-    losses = MatrixLine("writes lost", list(map(_lost_writes, cells)), _count_text(year["lost_writes"]))
+    bad_minutes = _sum_text(year["bad_minutes"], unit_s=S_PER_MINUTE)
+    downtime = MatrixLine("down", list(map(_downtime, cells)), bad_minutes, sum_label="bad minutes")
+    losses = MatrixLine("writes lost", list(map(_lost_writes, cells)), _lost_writes_of_year(design))
     others = [MatrixLine("partly down", list(map(_partial_outage, cells)))]
+    for damage in dict.fromkeys(filter(None, (cell["permanent_damage"] for cell in cells))):
+        texts = [FOR_EVER if cell["permanent_damage"] == damage else "" for cell in cells]
+        others.append(MatrixLine(printable(damage), texts, FOR_EVER))
     labels = TRANSACTION_LABELS if design["has_transactions"] else STORE_LABELS
     for name in dict.fromkeys(harm["name"] for cell in cells for harm in cell["harms"]):
-        if name not in (DOWNTIME, LOSS_TIME):
+        if name != DOWNTIME:
             times = [_lasting_harm(cell, name) for cell in cells]
-            total = _sum_text(year["harms_s"].get(name), unit_s=1)
+            total = FOR_EVER if FOR_EVER in times else _sum_text(year["harms_s"].get(name), unit_s=1)
             others.append(MatrixLine(labels.get(name, printable(name)), times, total))
     others.append(MatrixLine("fails", list(map(_other_failures, cells))))
+    others.append(MatrixLine("seeds failed", list(map(_failed_seeds, cells))))
     return MatrixRow(
         printable(design["name"]),
         [Verdict(cell["verdict"]) for cell in cells],
@@ -62,14 +81,12 @@ def _row(design: ReviewedDesign, cells: Sequence[ReviewCell], pages: Mapping[str
 
 
 def _downtime(cell: ReviewCell) -> str:
-    """Return the downtime, or "" if no outage was seen and no request has failed."""
-    if lasting := _lasting_harm(cell, DOWNTIME):
-        return "" if lasting == UNKNOWN and cell["verdict"] == "unknown" else lasting  # Its sign says that.
+    """Return the downtime. Where no outage was seen, that is the longest one which the requests could have missed."""
     harm = _harm(cell, DOWNTIME)
-    if harm is None or harm["seconds"] is None:
+    if harm is None:
         return ""
-    was_noticed = harm["seconds"]["low"] or cell["bad_minutes"] != Estimate(low=0, high=0)
-    return _time_text(harm["seconds"]) if was_noticed else ""
+    text = _lasting_harm(cell, DOWNTIME) or _time_text(harm["seconds"])
+    return "" if text == UNKNOWN and cell["verdict"] == "unknown" else text  # Its sign says that.
 
 
 def _lasting_harm(cell: ReviewCell, name: str) -> str:
@@ -77,8 +94,10 @@ def _lasting_harm(cell: ReviewCell, name: str) -> str:
     harm = _harm(cell, name)
     if harm is None:
         return ""
+    if name == CONVERGENCE and cell["permanent_damage"]:  # The metric ends with the run, but the damage does not.
+        return FOR_EVER
     seconds = harm["seconds"]
-    if seconds is None:
+    if seconds is None or _time_text(seconds) == UNKNOWN:
         return UNKNOWN
     is_within_budget = all(each["result"] == "pass" for each in cell["thresholds"] if each["metric"] == name)
     if is_within_budget and not harm["grows"] and seconds["high"] is not None:
@@ -91,23 +110,27 @@ def _partial_outage(cell: ReviewCell) -> str:
 
 
 def _lost_writes(cell: ReviewCell) -> str:
-    """Return for how long writes are lost, which does not depend on the rate. A short loss has its count instead."""
-    count, harm = cell["lost_writes"], _harm(cell, LOSS_TIME)
+    """Return the RPO, which does not depend on the rate. A cell without one has the number of lost writes."""
+    count = cell["lost_writes"]
+    if cell["loses_all_data"]:
+        return ALL_DATA
     if count is None:
         return UNKNOWN if cell["harms"] else ""
-    if not count["low"] and not count["high"]:
+    if count == Estimate(low=0, high=0):
         return ""
-    if harm and harm["grows"] and harm["seconds"]:
-        return f"for {_time_text(harm['seconds'])}"
-    return _count_text(count)
+    return _time_text(cell["rpo_s"]) if cell["rpo_s"] else _count_text(count)
+
+
+def _failed_seeds(cell: ReviewCell) -> str:
+    return f"{cell['failed_seeds']} of {cell['seeds']}" if cell["seeds"] > 1 else ""
 
 
 def _other_failures(cell: ReviewCell) -> str:
     """Return the first failed check or threshold that no other line explains. Lost writes break several checks."""
-    explained = {LOST_WRITES, *(harm["name"] for harm in cell["harms"])}
+    explained = {*LOSS_METRICS, *(harm["name"] for harm in cell["harms"])}
     missed = [each["metric"] for each in cell["thresholds"] if each["result"] == "fail"]
     names = [metric for metric in missed if metric not in explained]
-    if _lost_writes(cell) in ("", UNKNOWN):
+    if _lost_writes(cell) in ("", UNKNOWN) and not cell["permanent_damage"]:
         names = [*cell["failed_checks"], *names]
     return printable(names[0]) if names else ""
 
@@ -116,11 +139,81 @@ def _harm(cell: ReviewCell, name: str) -> Harm | None:
     return next((harm for harm in cell["harms"] if harm["name"] == name), None)
 
 
+# Designs.
+
+
+def _lost_writes_of_year(design: ReviewedDesign) -> str:
+    year = design["year"]
+    if any(cell["loses_all_data"] for cell in design["cells"]):
+        return ALL_DATA
+    if year["rpo_s"] and year["lost_writes"]["high"] != 0:
+        return _sum_text(year["rpo_s"], unit_s=1)
+    return _count_text(year["lost_writes"])
+
+
+def _facts(designs: Sequence[ReviewedDesign]) -> dict[tuple[str, str], list[MatrixFact]]:
+    """Return the columns that have a value. A review of an older chaosctl has none."""
+    columns = {
+        ("availability", PER_YEAR): list(map(_availability, designs)),
+        ("nodes", ""): [MatrixFact(str(design["nodes"] or "")) for design in designs],
+        ("write", "p99"): list(map(_write_latency, designs)),
+        ("before", "faults"): list(map(_normal_day, designs)),
+    }
+    return {heading: facts for heading, facts in columns.items() if any(map(any, facts))}
+
+
+def _availability(design: ReviewedDesign) -> MatrixFact:
+    year = design["year"]
+    if not year["thresholds"] or year["availability"] is None:
+        return MatrixFact("")
+    return MatrixFact(_nines_text(year["availability"]), _worst(year["thresholds"]))
+
+
+def _write_latency(design: ReviewedDesign) -> MatrixFact:
+    latency = design["write_latency"]
+    return MatrixFact(value_text(latency["p99_s"] * MS_PER_S, "ms") if latency else "")
+
+
+def _normal_day(design: ReviewedDesign) -> MatrixFact:
+    """Return the result of the thresholds "before faults", with the first metric that has not passed."""
+    if not design["thresholds"]:
+        return MatrixFact("")
+    worst = _worst(design["thresholds"])
+    metric = next(each["metric"] for each in design["thresholds"] if each["result"] == worst)
+    return MatrixFact("" if worst is Verdict.PASS else printable(metric), worst)
+
+
+def _worst(thresholds: Sequence[DesignThreshold]) -> Verdict:
+    return Verdict.worst([Verdict(each["result"]) for each in thresholds])
+
+
 # Numbers.
 
 
-def _time_text(seconds: Estimate) -> str:
-    return long_time_text(seconds["low"], seconds["high"])
+def _time_text(seconds: Estimate | None, *, has_hours: bool = True) -> str:
+    """Return the bounds of a time. A lower bound of nothing says nothing, so it is unknown."""
+    if seconds is None:
+        return UNKNOWN
+    low, high = seconds["low"], seconds["high"]
+    if high is None and low < 1:
+        low_ms = math.floor(low * MS_PER_S)
+        return f"≥ {low_ms} ms" if low_ms else UNKNOWN
+    return long_time_text(low, high, has_hours=has_hours)
+
+
+def _nines_text(availability: Estimate) -> str:
+    """Return bounds that are rounded outwards, two digits after the nines, so that they flatter no design."""
+    low, high = availability["low"], availability["high"] or 0
+    if high == 1 and not low:
+        return ""
+    nines = math.floor(-math.log10(max(1 - (low or high), 10**-MAX_NINES)))
+    steps = 10 ** (nines + 2)
+    lowest, highest = math.floor(round(low * steps, 3)), math.ceil(round(high * steps, 3))
+    if not low:
+        return f"up to {100 * highest / steps:.{nines}f} %"
+    if highest - lowest <= 1:
+        return f"{100 * lowest / steps:.{nines}f} %"
+    return f"{100 * lowest / steps:.{nines}f}–{100 * highest / steps:.{nines}f} %"
 
 
 def _sum_text(total: Estimate | None, unit_s: int) -> str:
@@ -128,14 +221,16 @@ def _sum_text(total: Estimate | None, unit_s: int) -> str:
     if total is None:
         return UNKNOWN
     low, high = total["low"], total["high"]
-    return long_time_text(low * unit_s, None if high is None else high * unit_s, has_hours=False)
+    return _time_text(Estimate(low=low * unit_s, high=None if high is None else high * unit_s), has_hours=False)
 
 
 def _count_text(count: Estimate) -> str:
     """Return a count with one digit, because seeds differ by a third."""
     low, high = count["low"], count["high"]
+    if high is None and low < 1:
+        return UNKNOWN
     if high is None:
-        step = 10 ** math.floor(math.log10(max(low, 1)))
+        step = 10 ** math.floor(math.log10(low))
         return f"≥ {low // step * step:,.0f}"
     rounded = float(f"{(low + high) / 2:.1g}")
     return f"~{rounded:,.10g}" if rounded else "0"

@@ -1,7 +1,7 @@
 """The document of a design review, which is saved as review.json. Reports only word it.
 
 A review has a row for each *design* and a column for each *fault*. A *cell* is one design under one fault, at the
-fault's real duration. Times are in seconds, unless a name says otherwise.
+fault's real duration. Times are in seconds, unless a name says otherwise. What an older chaosctl did not measure is None.
 """
 
 from typing import Literal, NotRequired, TypedDict
@@ -9,9 +9,6 @@ from typing import Literal, NotRequired, TypedDict
 REVIEW_FILE = "review.json"
 
 DOWNTIME = "downtime"
-
-LOSS_TIME = "loss-time"
-"""The name of the harm that lasts from the first lost write to the last. Every other harm is named after its metric."""
 
 CellVerdict = Literal["pass", "fail", "unknown"]
 
@@ -28,13 +25,13 @@ class Harm(TypedDict):
     """For how long one occurrence of a fault does one kind of harm."""
 
     name: str
-    """A metric, such as "downtime", "in-doubt-time" or "convergence-time", or else `LOSS_TIME`."""
+    """A metric, such as "downtime", "in-doubt-time" or "convergence-time"."""
     seconds: Estimate | None
-    """None if the runs do not agree. With a `low` of 0, the runs have seen no such harm."""
+    """With a `low` of 0, the runs have seen no such harm."""
     regions: list[str]
     """The regions whose clients suffer for this long. It is empty if all regions do, or if the harm has no region."""
     grows: bool
-    """Whether it lasts longer if the fault, the operator's delay or a long option does."""
+    """Whether it may last as long as the fault."""
 
 
 class CellThreshold(TypedDict):
@@ -43,6 +40,13 @@ class CellThreshold(TypedDict):
     text: str
     metric: str
     result: CellVerdict
+
+
+class DesignThreshold(CellThreshold):
+    """A threshold "before faults" or "per year", which belongs to no cell."""
+
+    why: str
+    """One sentence on why the result is not "pass", or else empty."""
 
 
 class ReviewCell(TypedDict):
@@ -58,7 +62,7 @@ class ReviewCell(TypedDict):
     advice: str
     """One sentence on what would decide an unknown cell, or else empty."""
     seeds: int
-    """How many seeds ran. A long random timer needs more than the review has asked for."""
+    """How many seeds the estimates cover. A long random timer needs more than the review has asked for."""
     failed_seeds: int
     failed_checks: list[str]
     thresholds: list[CellThreshold]
@@ -74,15 +78,15 @@ class ReviewCell(TypedDict):
     """Of one occurrence. A count from a thinned load is rough, so only its first digit means something."""
     rpo_s: Estimate | None
     """The time whose acknowledged writes are lost. It is 0 to 0 if none is, and has no `high` if all data is."""
-    loses_all_data: bool
-    permanent_damage: str
+    loses_all_data: bool | None
+    permanent_damage: str | None
     """What is still wrong after the repair, and stays so, such as "money lost". It is empty if nothing is."""
     operator_command: str
     """What the operator did after `operator_delay`, such as "promote". It is empty if no operator acted."""
     simulated_s: list[float]
     """For how long the fault lasted in the runs, in ascending order."""
-    skipped_s: float
-    """The steady rest of the fault, which was not simulated. It is 0 if the run had the whole fault."""
+    skipped_s: float | None
+    """The steady rest of the fault, which was not simulated. None if an older chaosctl has projected the cell."""
     seed: int
     file: str
     """The experiment file of the run that shows this cell best, relative to the review's folder."""
@@ -93,15 +97,17 @@ class ReviewCell(TypedDict):
 
 
 class Year(TypedDict):
-    """What a design costs in a year. With several seeds, it is their mean. An unknown cell makes it a lower bound."""
+    """What a design costs in a year. A sum is the mean of the seeds, and an unknown term makes it a lower bound."""
 
     bad_minutes: Estimate
     lost_writes: Estimate
+    rpo_s: Estimate | None
+    """The sum of the RPOs. None if writes are lost in a cell that has no RPO."""
     harms_s: dict[str, Estimate]
     """The sum of each harm, by its name."""
-    availability: Estimate
-    """The ratio of a year's requests that succeed."""
-    thresholds: list[CellThreshold]
+    availability: Estimate | None
+    """The ratio of a year's requests that succeed, from each cell's worst seed to its best."""
+    thresholds: list[DesignThreshold]
     """The thresholds of the budget that end in "per year"."""
 
 
@@ -120,10 +126,13 @@ class ReviewedDesign(TypedDict):
     name: str
     pattern: str
     verdict: CellVerdict
-    """The worst of its cells. A design meets the budget if this is "pass"."""
+    """The worst of its cells, its `thresholds` and those of its year. A design meets the budget if this is "pass"."""
     nodes: int | None
     write_latency: WriteLatency | None
-    """None if it was not measured."""
+    thresholds: list[DesignThreshold]
+    """The thresholds of the budget that end in "before faults"."""
+    load: dict[str, str]
+    """The keys of its `[workload]`, with their values as TOML."""
     operator_delay_s: float | None
     has_transactions: bool
     commits_first: str
@@ -161,7 +170,7 @@ class ReviewDocument(TypedDict):
     faults: list[ReviewedFault]
     designs: list[ReviewedDesign]
     two_faults_s: float
-    """For how long two faults are expected to overlap in a year. No cell includes that time."""
+    """For how long two different faults are expected to overlap in a year. No cell includes that time."""
     folder: str
     headline: NotRequired[str]
     answer: NotRequired[str]

@@ -1,9 +1,12 @@
 """Sums the cells of a review into rows and years."""
 
 from collections.abc import Iterable, Sequence
+from itertools import combinations
 
+from chaosctl.experiment.model import Threshold
 from chaosctl.experiment.review import YearlyFault
-from chaosctl.search.review.document import DOWNTIME, LOSS_TIME, CellVerdict, Estimate, ReviewCell, Year
+from chaosctl.search.review.document import DOWNTIME, CellVerdict, DesignThreshold, Estimate, ReviewCell, Year
+from chaosctl.support.units import S_PER_MINUTE
 
 YEAR_S = 365.25 * 24 * 3600
 
@@ -17,33 +20,38 @@ def severity(cell: ReviewCell) -> tuple[float, ...]:
     costs = [cell["lost_writes"], cell["bad_minutes"], *(harm["seconds"] for harm in cell["harms"][:1])]
     is_uncertain = any(cost is None or cost["high"] is None for cost in costs)
     lows = [cost["low"] if cost else 0 for cost in costs]
-    return VERDICTS_FROM_BEST.index(cell["verdict"]), len(cell["failed_checks"]), is_uncertain, *lows
+    is_for_good = bool(cell["loses_all_data"] or cell["permanent_damage"])
+    return VERDICTS_FROM_BEST.index(cell["verdict"]), is_for_good, len(cell["failed_checks"]), is_uncertain, *lows
 
 
-def year_of(faults: Sequence[YearlyFault], seeds_by_fault: Sequence[Sequence[ReviewCell]]) -> Year:
-    """Return the mean year of a design. `seeds_by_fault` has, for each fault, the cell of every seed."""
+def year_of(
+    faults: Sequence[YearlyFault], seeds_by_fault: Sequence[Sequence[ReviewCell]], budget: Sequence[Threshold] = ()
+) -> Year:
+    """Return a design's year, judged by the thresholds "per year". `seeds_by_fault` has the cell of every seed."""
     weighted: list[tuple[float, ReviewCell]] = []
     names: dict[str, None] = {}
     for fault, cells in zip(faults, seeds_by_fault, strict=True):
         for cell in cells:
             weighted.append((fault.per_year / len(cells), cell))
             names |= dict.fromkeys(harm["name"] for harm in cell["harms"])
+    losses = [(weight, cell) for weight, cell in weighted if cell["lost_writes"] != _NOTHING]
+    has_rpo = all(cell["rpo_s"] or not cell["lost_writes"] for _, cell in losses)
+    availability = _availability(faults, seeds_by_fault)
+    undecided = [cell["fault"] for _, cell in weighted if cell["verdict"] == "unknown"]
     return {
         "bad_minutes": _sum((weight, cell["bad_minutes"]) for weight, cell in weighted),
         "lost_writes": _sum((weight, cell["lost_writes"]) for weight, cell in weighted),
+        "rpo_s": _sum((weight, cell["rpo_s"]) for weight, cell in losses) if has_rpo else None,
         "harms_s": {name: _sum((weight, _seconds_of(name, cell)) for weight, cell in weighted) for name in names},
-        "availability": {"low": 0, "high": 1},
-        "thresholds": [],
+        "availability": availability,
+        "thresholds": [_judge(threshold, availability, undecided) for threshold in budget],
     }
 
 
 def two_faults_s(faults: Sequence[YearlyFault]) -> float:
-    """Return for how long two faults overlap in a year, if they come independently.
-
-    On average, p = (faulty time) / (a year) faults are active. While p is small, two are for p² / 2 of the time.
-    """
-    faulty_s = sum(fault.per_year * fault.duration_s for fault in faults)
-    return faulty_s**2 / (2 * YEAR_S)
+    """Return for how long two different faults overlap in a year, if they come independently."""
+    faulty_s = [fault.per_year * fault.duration_s for fault in faults]
+    return sum(first_s * second_s for first_s, second_s in combinations(faulty_s, 2)) / YEAR_S
 
 
 def is_harmless(cell: ReviewCell) -> bool:
@@ -51,10 +59,40 @@ def is_harmless(cell: ReviewCell) -> bool:
     if cell["verdict"] != "pass" or cell["bad_minutes"] != _NOTHING or cell["lost_writes"] != _NOTHING:
         return False
     for harm in cell["harms"]:
-        was_seen = harm["seconds"] is None or harm["seconds"]["low"] > 0
-        if harm["grows"] or (was_seen and harm["name"] in (DOWNTIME, LOSS_TIME)):
+        seconds = harm["seconds"]
+        if harm["grows"] or seconds is None or seconds["high"] is None:
+            return False
+        if harm["name"] == DOWNTIME and seconds["low"]:
             return False
     return True
+
+
+def _availability(faults: Sequence[YearlyFault], seeds_by_fault: Sequence[Sequence[ReviewCell]]) -> Estimate:
+    """Return bounds that hold for every seed, because the mean of a few seeds proves no limit."""
+    year_minutes = YEAR_S / S_PER_MINUTE
+    least = most = 0.0
+    for fault, cells in zip(faults, seeds_by_fault, strict=True):
+        by_seed = [cell["bad_minutes"] or Estimate(low=0, high=None) for cell in cells]
+        least += fault.per_year * min(each["low"] for each in by_seed)
+        most += max(year_minutes if each["high"] is None else fault.per_year * each["high"] for each in by_seed)
+    return {"low": max(0, 1 - most / year_minutes), "high": max(0, 1 - least / year_minutes)}
+
+
+def _judge(threshold: Threshold, availability: Estimate, undecided: Sequence[str]) -> DesignThreshold:
+    """An undecided fault can only add bad minutes, so it prevents a pass, but no failure."""
+    low, high = availability["low"], availability["high"] or 0
+    minimum, maximum = threshold.allowed
+    result: CellVerdict
+    if high < minimum or low > maximum:
+        result, why = "fail", f"{threshold.text} is not met."
+    elif undecided:
+        result, why = "unknown", f"{threshold.text} depends on {undecided[0]}, which is unknown."
+    elif low < minimum or high > maximum:
+        advice = "--full-length narrows them, unless the seeds differ."
+        result, why = "unknown", f"The limit of {threshold.text} lies within the bounds of the year. {advice}"
+    else:
+        result, why = "pass", ""
+    return {"text": threshold.text, "metric": threshold.metric, "result": result, "why": why}
 
 
 def _seconds_of(name: str, cell: ReviewCell) -> Estimate | None:

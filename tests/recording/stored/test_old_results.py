@@ -162,6 +162,27 @@ def test_a_search_opens(name, label):
 
 
 @pytest.mark.usefixtures("unchanged_results")
+@pytest.mark.parametrize("unpacked", [3, 4], indirect=True)
+def test_a_projected_review_keeps_its_figures_and_claims_no_others():
+    [file] = {file.resolve() for file in RESULTS.glob("reviewed/*/review.json")}
+    designs = json.loads(stdout_of("report reviewed --json"))["designs"]
+    for design, stored in zip(designs, json.loads(file.read_text())["designs"], strict=True):
+        [cell], [stored_cell] = design["cells"], stored["cells"]
+        assert stored_cell.pop("is_projected")
+        assert stored_cell.items() <= cell.items()
+        assert stored["year"].items() <= design["year"].items()
+        assert {cell[key] for key in ("skipped_s", "rpo_s", "loses_all_data", "permanent_damage")} == {None}
+        assert {design["nodes"], design["write_latency"], design["year"]["availability"]} == {None}
+
+    stdout_of("report reviewed --html")
+    screens = [stdout_of(f"report reviewed {option}") for option in ("", "--all", "--markdown")]
+    for screen in (*screens, file.with_suffix(".html").read_text()):
+        assert re.search(r"(?s)15\smin.*Projected", screen)
+        assert "Skipped" not in screen
+    assert {row["caveat"] for row in csv.DictReader(stdout_of("report reviewed --csv").splitlines())} == {"projected"}
+
+
+@pytest.mark.usefixtures("unchanged_results")
 @pytest.mark.conformance
 def test_the_index_has_a_page_for_each_search_and_comparison():
     stdout_of("report --html")

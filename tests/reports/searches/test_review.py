@@ -12,11 +12,12 @@ import pytest
 from markdown_it import MarkdownIt
 
 from chaosctl.recording.files.folder import SCHEMA_VERSION
-from chaosctl.reports.screen.layout import COLUMNS, ROWS, screen_lines, screen_text
+from chaosctl.recording.migration import FORMAT_VERSION
+from chaosctl.reports.screen.layout import COLUMNS, screen_lines, screen_text
 from chaosctl.reports.searches.review_screen import review_screen
 from chaosctl.reports.wording.numbers import long_time_text
 from chaosctl.reports.wording.symbols import ASCII, UNICODE
-from chaosctl.search.review.document import LOSS_TIME, REVIEW_FILE
+from chaosctl.search.review.document import REVIEW_FILE
 from chaosctl.support.text import text_width
 from tests.cli.commands import stdout_of, write
 from tests.reports.printed import unwrapped, visible_words
@@ -35,22 +36,34 @@ def harm(name, seconds, *, grows=False, regions=()):
     return {"name": name, "seconds": seconds, "grows": grows, "regions": [*regions]}
 
 
+def at_least(value):
+    return {"low": value, "high": None}
+
+
 KINDS_OF_CELL = [
     ("✓ down 0.6–1.4 s", "pass", {"harms": [harm("downtime", {"low": 0.61, "high": 1.32})]}),
-    ("✓", "pass", {}),
-    ("✓ down 0–0.1 s", "pass", {"bad_minutes": exactly(0.001)}),
-    ("✓ partly down 25 % fail", "pass", {"failing_share": 0.25, "is_partial_outage": True}),
+    ("✓ down 0–0.1 s", "pass", {}),
+    ("✓ down 0–0.1 s partly down 25 % fail", "pass", {"failing_share": 0.25, "is_partial_outage": True}),
     ("✗ down 4 h", "fail", {"harms": [harm("downtime", {"low": 14399.5, "high": 14400.9}, grows=True)]}),
     ("✗ down west 10 min", "fail", {"harms": [harm("downtime", exactly(600), grows=True, regions=["west"])]}),
-    ("✗ writes lost ~20", "fail", {"lost_writes": exactly(18)}),
+    ("✗ down 0–0.1 s writes lost ~20", "fail", {"lost_writes": exactly(18), "rpo_s": None}),
+    ("✗ down 0–0.1 s writes lost 5 min", "fail", {"lost_writes": exactly(3869), "rpo_s": exactly(300)}),
     (
-        "✗ writes lost for 5 min",
+        "✗ down 0–0.1 s writes lost 0.05–0.2 s",
         "fail",
-        {"lost_writes": exactly(3869), "harms": [harm(LOSS_TIME, exactly(300), grows=True)]},
+        {"lost_writes": exactly(1), "rpo_s": {"low": 0.05, "high": 0.2}},
     ),
-    ("✗ fails one-leader", "fail", {"failed_checks": ["one-leader"]}),
-    ("? down ≥ 0.6 s", "unknown", {"harms": [harm("downtime", {"low": 0.69, "high": None})]}),
-    ("? in doubt ?", "unknown", {"harms": [harm("in-doubt-time", None)]}),
+    (
+        "✗ down 0–0.1 s writes lost all data",
+        "fail",
+        {"lost_writes": at_least(2), "rpo_s": at_least(1), "loses_all_data": True},
+    ),
+    ("✗ down 0–0.1 s money lost for ever", "fail", {"permanent_damage": "money lost"}),
+    ("✗ down 0–0.1 s fails one-leader", "fail", {"failed_checks": ["one-leader"]}),
+    ("✗ down 0–0.1 s seeds failed 2 of 5", "fail", {"seeds": 5, "failed_seeds": 2}),
+    ("? down ≥ 690 ms", "unknown", {"harms": [harm("downtime", at_least(0.69))]}),
+    ("? in doubt ?", "unknown", {"harms": [harm("downtime", at_least(0)), harm("in-doubt-time", at_least(0))]}),
+    ("? writes lost ?", "unknown", {"harms": [harm("downtime", None)], "lost_writes": at_least(0), "rpo_s": None}),
     ("?", "unknown", {"harms": [], "lost_writes": None, "bad_minutes": None}),
 ]
 """What a cell must read like, its verdict, and the keys in which it differs from a cell without any harm."""
@@ -65,8 +78,11 @@ def draw_review(seed, designs=DESIGNS, faults=FAULTS, kinds=KINDS_OF_CELL):
         cells = [cell_of(design, fault, *kind[1:]) for fault, kind in zip(faults, drawn, strict=True)]
         verdict = max((cell["verdict"] for cell in cells), key=BEST_FIRST.index)
         year = {"bad_minutes": exactly(93.2), "lost_writes": exactly(21_345), "harms_s": {}}
+        year |= {"rpo_s": exactly(1200), "availability": exactly(0.99982), "thresholds": []}
         rows.append({"name": design, "verdict": verdict, "cells": cells, "year": year})
         rows[-1] |= {"pattern": "raft", "operator_delay_s": None, "has_transactions": False, "commits_first": ""}
+        rows[-1] |= {"nodes": 7, "write_latency": {"p50_s": 0.031, "p99_s": 0.062, "region": "west"}}
+        rows[-1] |= {"thresholds": [], "load": {"rate": "20"}}
         texts.append([text for text, _verdict, _keys in drawn])
     column = {"kind": "crash", "per_year": 4, "duration_s": 1800, "is_harmless": False}
     document = {
@@ -93,6 +109,10 @@ def cell_of(design, fault, verdict, keys):
         "fault": fault,
         "verdict": verdict,
         "why": "" if verdict == "pass" else "It has a reason.",
+        "option": "",
+        "advice": "",
+        "seeds": 1,
+        "failed_seeds": int(verdict == "fail"),
         "failed_checks": [],
         "thresholds": [],
         "harms": [harm("downtime", {"low": 0, "high": 0.1})],
@@ -100,6 +120,9 @@ def cell_of(design, fault, verdict, keys):
         "is_partial_outage": False,
         "bad_minutes": exactly(0),
         "lost_writes": exactly(0),
+        "rpo_s": exactly(0),
+        "loses_all_data": False,
+        "permanent_damage": "",
         "operator_command": "",
         "simulated_s": [2, 8],
         "skipped_s": 1790.0,
@@ -112,7 +135,7 @@ def cell_of(design, fault, verdict, keys):
 
 
 def store(document):
-    write({f"{FOLDER}/{REVIEW_FILE}": json.dumps(document)})
+    write({f"{FOLDER}/{REVIEW_FILE}": json.dumps(document | {"format": FORMAT_VERSION})})
 
 
 def page_of_review():
@@ -144,13 +167,13 @@ def terminal_cells(screen, design, faults):
             if number and not line.startswith("    "):
                 break
             if value := line[start + 2 :].partition("  ")[0]:
-                label = re.match(r" +(writes lost|partly down|in doubt|fails)", line)[1] if number else "down"
+                label = re.match(r" +(writes lost|partly down|in doubt|fails|money lost|seeds failed)", line)[1] if number else "down"
                 words += [label, value]
         cells.append(" ".join(words))
     return cells
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", range(6))
 def test_every_format_shows_the_same_cells(seed):
     document, texts = draw_review(seed)
     store(document)
@@ -163,7 +186,9 @@ def test_every_format_shows_the_same_cells(seed):
     assert [[design, *terminal_cells(terminal, design, FAULTS)] for design in DESIGNS] == expected
     for page in (markdown_as_page(), page_of_review()):
         assert [row[: 1 + len(FAULTS)] for row in rows_of(page)] == expected
-        assert all("93 min" in " ".join(row) for row in rows_of(page))
+        assert all("93 min" in " ".join(row) and row[-2:] == ["7", "62 ms"] for row in rows_of(page))
+        assert "bad minutes" in visible_words(re.search(r"(?s)<table.*</table>", page)[0])
+    assert len(re.findall(r" 7  +62 ms\n", terminal)) == len(DESIGNS)
     assert json.loads(stdout_of("report --json"))["designs"] == document["designs"]
     rows = csv.DictReader(io.StringIO(stdout_of("report --csv")))
     assert [*dict.fromkeys((row["vary_design"], row["vary_fault"], row["verdict"]) for row in rows)] == verdicts
@@ -186,13 +211,76 @@ def test_the_answer_names_exactly_the_designs_that_may_meet_the_budget(seed):
 
 
 @pytest.mark.parametrize("seed", range(10))
-def test_four_designs_and_four_faults_fit_a_terminal(seed):
-    names = ("coordinator-crash", "follower-crash", "link-cut", "east-lost")
-    document, _texts = draw_review(seed, faults=names, kinds=KINDS_OF_CELL[:8])
+def test_five_faults_fit_a_terminal_which_still_names_each_undecided_design(seed):
+    names = ("coordinator-crash", "follower-crash", "link-cut", "east-lost", "wipe")
+    document, _texts = draw_review(seed, faults=names)
+    document["budget"] += [f"latency-p99 < {limit}ms for write" for limit in range(8)]
+    document["designs"][0]["verdict"], document["designs"][2]["verdict"] = "pass", "unknown"
     for symbols in (UNICODE, ASCII):
         lines = screen_lines(review_screen(document), symbols)
-        assert len(lines) <= ROWS
         assert max(line.cell_len for line in lines) <= COLUMNS
+        assert DESIGNS[2] in lines[0].plain
+        assert review_screen(document).answer in unwrapped("\n".join(line.plain for line in lines))
+
+
+@pytest.mark.parametrize("low", [0, 1e-7, 0.2, 0.9])
+def test_no_lower_bound_is_zero(low):
+    bound = at_least(low)
+    keys = {"harms": [harm("downtime", bound), harm("in-doubt-time", bound)], "lost_writes": bound}
+    document, _texts = draw_review(0, kinds=[("", "unknown", keys | {"rpo_s": rpo}) for rpo in (bound, None)])
+    for design, rpo in zip(document["designs"], (bound, None, bound, None), strict=True):
+        design["year"] |= {"bad_minutes": bound, "lost_writes": bound, "rpo_s": rpo}
+    assert "≥ 0" not in screen_text(review_screen(document), is_whole=True)
+
+
+def test_permanent_damage_is_not_shown_as_a_short_delay():
+    keys = {"permanent_damage": "money lost", "harms": [harm("convergence-time", exactly(7), grows=True)]}
+    document, _texts = draw_review(0, DESIGNS[:1], FAULTS[:1], [("", "fail", keys)])
+    document["designs"][0]["year"]["harms_s"] = {"convergence-time": exactly(28)}
+    [row] = review_screen(document).matrix.rows
+    assert {(*line.cells, line.per_year) for line in row.lines[2:]} == {("for ever", "for ever")}
+
+
+def notes_of(document):
+    return "\n".join(note.text for note in review_screen(document).main_notes)
+
+
+def test_each_question_mark_has_its_option_and_its_advice():
+    document, _texts = draw_review(0, kinds=KINDS_OF_CELL[-1:])
+    for design in document["designs"]:
+        for cell in design["cells"]:
+            cell |= {"option": f"system.options.{cell['fault']}", "advice": f"Raise it for {cell['design']}."}
+    notes = notes_of(document).splitlines()
+    for design in document["designs"]:
+        for cell in design["cells"]:
+            assert any(cell["option"] in note and cell["advice"] in note for note in notes)
+
+
+@pytest.mark.parametrize(("overlap_s", "is_noted"), [(0, False), (1e-5, False), (59, False), (65, True)])
+def test_only_an_overlap_of_a_minute_gets_a_note(overlap_s, is_noted):
+    assert ("two faults" in notes_of(draw_review(0)[0] | {"two_faults_s": overlap_s})) == is_noted
+
+
+@pytest.mark.parametrize(("load", "key"), [({"rate": "40"}, "rate"), ({"rate": "20", "keys": "3"}, "keys")])
+def test_designs_with_different_loads_get_a_note(load, key):
+    document, _texts = draw_review(0)
+    assert "workload" not in notes_of(document)
+    document["designs"][1]["load"] = load
+    assert re.findall(r"workload\.(\w+)", notes_of(document)) == [key]
+
+
+def test_the_availability_of_a_year_has_its_sign_and_bounds_that_flatter_no_design():
+    draw = random.Random(0)
+    document, _texts = draw_review(0, DESIGNS[:1])
+    year = document["designs"][0]["year"]
+    year["thresholds"] = [{"text": "a", "metric": "availability", "result": "fail", "why": "It is not met."}]
+    for _ in range(200):
+        worst = 10 ** draw.uniform(-9, -0.1)
+        year["availability"] = {"low": 1 - worst, "high": 1 - worst * draw.choice([1, 0.99, 0.5])}
+        [fact] = review_screen(document).matrix.facts["availability", "per year"]
+        shown_low = float(re.match(r"[\d.]+", fact.text)[0]) / 100
+        assert fact.result == "fail"
+        assert worst * 0.999 <= 1 - shown_low <= worst * 1.1 + 1e-8
 
 
 def test_further_faults_continue_below_and_harmless_ones_become_a_note():
