@@ -46,7 +46,9 @@ def _harmless_faults(document: ReviewDocument) -> str:
         return ""
     bounds_s = [0.0]
     for design in document["designs"]:
-        downtimes = [harm["seconds"] for cell in design["cells"] if cell["fault"] in names for harm in cell["harms"][:1]]
+        downtimes = [
+            harm["seconds"] for cell in design["cells"] if cell["fault"] in names for harm in cell["harms"][:1]
+        ]
         bounds_s += [seconds["high"] or 0 for seconds in downtimes if seconds]
     return f"{join_names(names)}, for every design: down {long_time_text(0, max(bounds_s))}"
 

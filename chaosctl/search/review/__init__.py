@@ -22,6 +22,7 @@ from pathlib import Path
 from chaosctl.analysis.verdict.decide import exit_code_for
 from chaosctl.experiment.review import Design, Review
 from chaosctl.experiment.review_commit_order import first_service_of
+from chaosctl.experiment.values import toml_text
 from chaosctl.recording.files.folder import SCHEMA_VERSION, create_run_folder, write_text
 from chaosctl.recording.files.verdict_document import Verdict
 from chaosctl.runner.planning import load_plan
@@ -30,7 +31,7 @@ from chaosctl.search.pool import simulation_pool
 from chaosctl.search.pool.local import JobFailure, JobRunner
 from chaosctl.search.review.cell import FilledCell, empty_cell, fill_cell, of_all_seeds, seeds_to_reach
 from chaosctl.search.review.document import ReviewCell, ReviewDocument, ReviewedDesign, ReviewedFault
-from chaosctl.search.review.normal_day import NormalDay, NormalDayJob, add_normal_day, measure_normal_day
+from chaosctl.search.review.normal_day import NormalDay, NormalDayJob, design_threshold, measure_normal_day
 from chaosctl.search.review.rulings import Ruling
 from chaosctl.search.review.schedule import Schedule
 from chaosctl.search.review.timers import Timers
@@ -184,22 +185,26 @@ def _row(review: Review, design: Design, jobs: _Jobs, folder: Path, number: int)
     for column, of_seeds in enumerate(seeds_by_fault, start=1):
         worst = of_all_seeds(of_seeds)
         cell = worst.cell
-        add_normal_day(cell, normal_day)
         if worst.experiment_toml:
             # The numbers keep names apart that differ only in case or in characters that no file name can have.
             cell["file"] = f"{number}-{safe_name(design.name)}-{column}-{safe_name(cell['fault'])}.toml"
             write_text(folder / cell["file"], worst.experiment_toml)
             cell["command"] = f"chaosctl run --simulate --seed {cell['seed']} {path_argument(folder / cell['file'])}"
         cells.append(cell)
+    thresholds = list(map(design_threshold, normal_day.thresholds))
+    year = year_of(review.faults, [[each.cell for each in seeds] for seeds in seeds_by_fault], review.yearly_budget)
+    results = [cell["verdict"] for cell in cells] + [each["result"] for each in (*thresholds, *year["thresholds"])]
     return {
         "name": design.name,
         "pattern": design.experiment.system.subject,
-        "verdict": max((cell["verdict"] for cell in cells), key=VERDICTS_FROM_BEST.index),
+        "verdict": max(results, key=VERDICTS_FROM_BEST.index),
         "nodes": len(subject.nodes),
         "write_latency": normal_day.write_latency,
+        "thresholds": thresholds,
+        "load": {key: toml_text(value) for key, value in design.data["workload"].items()},
         "operator_delay_s": design.operator_delay_s,
         "has_transactions": subject.pattern.vulnerable_step is not None,
         "commits_first": first_service_of(design.data),
         "cells": cells,
-        "year": year_of(review.faults, [[each.cell for each in of_seeds] for of_seeds in seeds_by_fault]),
+        "year": year,
     }

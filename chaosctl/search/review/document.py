@@ -1,7 +1,8 @@
 """The document of a design review, which is saved as review.json. Reports only word it.
 
 A review has a row for each *design* and a column for each *fault*. A *cell* is one design under one fault, at the
-fault's real duration. Times are in seconds, unless a name says otherwise. What an older chaosctl did not measure is None.
+fault's real duration. Times are in seconds, unless a name says otherwise.
+A stored review has None for what the chaosctl of its time did not measure.
 """
 
 from typing import Literal, NotRequired, TypedDict

@@ -10,7 +10,7 @@ from chaosctl.experiment.review import Design
 from chaosctl.experiment.toml.dump import dump_tables
 from chaosctl.recording.files.verdict_document import ThresholdResult, Verdict
 from chaosctl.runner.search_runs import record_in_memory
-from chaosctl.search.review.document import ReviewCell, WriteLatency
+from chaosctl.search.review.document import DesignThreshold, WriteLatency
 from chaosctl.search.review.schedule import BEFORE_S, region_count, stages, time_text
 from chaosctl.search.review.timers import Timers
 from chaosctl.search.seed_job import SeedJob, plan_of
@@ -56,12 +56,8 @@ def measure_normal_day(job: NormalDayJob) -> NormalDay:
     return NormalDay(None, thresholds)
 
 
-def add_normal_day(cell: ReviewCell, day: NormalDay) -> None:
-    """Judge a cell by the thresholds "before faults" too, because the time before its fault is a normal day."""
-    for judged in day.thresholds:
-        name = judged.text or judged.metric
-        cell["thresholds"].append({"text": name, "metric": judged.metric, "result": judged.result.value})
-        if Verdict.worst([Verdict(cell["verdict"]), judged.result]) != cell["verdict"]:
-            cell["verdict"] = judged.result.value
-            cell["why"] = f"{name}: {judged.claim or 'The run without a fault did not finish.'}"
-            cell["option"], cell["advice"] = "", judged.advice
+def design_threshold(judged: ThresholdResult) -> DesignThreshold:
+    name, why = judged.text or judged.metric, ""
+    if judged.result != Verdict.PASS:
+        why = f"{name}: {judged.claim or 'The run without a fault did not finish.'} {judged.advice}".rstrip()
+    return {"text": name, "metric": judged.metric, "result": judged.result.value, "why": why}

@@ -25,7 +25,7 @@ def severity(cell: ReviewCell) -> tuple[float, ...]:
 
 
 def year_of(
-    faults: Sequence[YearlyFault], seeds_by_fault: Sequence[Sequence[ReviewCell]], budget: Sequence[Threshold] = ()
+    faults: Sequence[YearlyFault], seeds_by_fault: Sequence[Sequence[ReviewCell]], budget: Sequence[Threshold]
 ) -> Year:
     """Return a design's year, judged by the thresholds "per year". `seeds_by_fault` has the cell of every seed."""
     weighted: list[tuple[float, ReviewCell]] = []

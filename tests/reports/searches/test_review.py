@@ -150,6 +150,7 @@ def markdown_as_page():
 def rows_of(page):
     """Return the text of each cell in the body of a page's table."""
     rows = re.findall(r"(?s)<tr>(.*?)</tr>", page.partition("<tbody>")[2])
+    rows = [row.replace("; ", " ") for row in rows]  # Markdown has no lines within a cell.
     return [list(map(visible_words, re.findall(r"(?s)<t[dh]\b[^>]*>(.*?)</t[dh]>", row))) for row in rows]
 
 
@@ -167,7 +168,11 @@ def terminal_cells(screen, design, faults):
             if number and not line.startswith("    "):
                 break
             if value := line[start + 2 :].partition("  ")[0]:
-                label = re.match(r" +(writes lost|partly down|in doubt|fails|money lost|seeds failed)", line)[1] if number else "down"
+                label = (
+                    re.match(r" +(writes lost|partly down|in doubt|fails|money lost|seeds failed)", line)[1]
+                    if number
+                    else "down"
+                )
                 words += [label, value]
         cells.append(" ".join(words))
     return cells

@@ -38,7 +38,7 @@ def test_the_verdict_of_a_year_holds_whichever_seeds_come_true():
         bad_minutes = sum(each.per_year * draw.choice(seeds) for each, seeds in zip(faults, truths, strict=True))
         availability = 1 - bad_minutes / YEAR_MINUTES
 
-        bounds = year_of(faults, cells)["availability"]
+        bounds = year_of(faults, cells, [])["availability"]
         assert bounds["low"] <= availability <= bounds["high"]
         assert result_of(faults, cells) in ("unknown", "pass" if availability >= 0.9999 else "fail")
         results.add(result_of(faults, cells))
@@ -63,8 +63,8 @@ def test_four_nines_allow_52_bad_minutes(first, second, result):
 
 def test_a_year_sums_the_rpo_unless_a_loss_has_none():
     lossy, lossless = cell(lost_writes=exactly(9), rpo_s=exactly(300)), cell(rpo_s=None)
-    assert year_of([fault(4), fault(2)], [[lossy], [lossless]])["rpo_s"] == exactly(1200)
-    assert year_of([fault(4)], [[lossy | {"rpo_s": None}]])["rpo_s"] is None
+    assert year_of([fault(4), fault(2)], [[lossy], [lossless]], [])["rpo_s"] == exactly(1200)
+    assert year_of([fault(4)], [[lossy | {"rpo_s": None}]], [])["rpo_s"] is None
 
 
 def test_only_different_faults_overlap():
