@@ -5,10 +5,9 @@ from itertools import combinations
 
 from chaosctl.experiment.model import Threshold
 from chaosctl.experiment.review import YearlyFault
+from chaosctl.experiment.review_keys import YEAR_S
 from chaosctl.search.review.document import DOWNTIME, CellVerdict, DesignThreshold, Estimate, ReviewCell, Year
 from chaosctl.support.units import S_PER_MINUTE
-
-YEAR_S = 365.25 * 24 * 3600
 
 VERDICTS_FROM_BEST: tuple[CellVerdict, ...] = ("pass", "unknown", "fail")
 
