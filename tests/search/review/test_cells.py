@@ -1,5 +1,6 @@
 """The cells of a design review have the values that arithmetic gives, and no tick without a proof."""
 
+import json
 import shlex
 from pathlib import Path
 
@@ -8,61 +9,98 @@ import pytest
 
 from chaosctl.recording.files.stored_run import read_run
 from chaosctl.search.pool.local import Pool
-from chaosctl.search.review import record_runs
-from chaosctl.search.review.document import LOSS_TIME, ReviewDocument
+from chaosctl.search.review import record_runs, runs
+from chaosctl.search.review.document import ReviewDocument
 from chaosctl.support.errors import ExitCode
-from tests.search.review.reviews import HOT, RAFT, cell_of, crash, harm_of, isolation, pair, review_of, shop, store
+from tests.cli.commands import chaosctl
+from tests.search.review.reviews import HOT, RAFT, cell_of, crash, harm_of, isolation, pair, review_of, shop
 
 pytestmark = [pytest.mark.thorough, pytest.mark.usefixtures("without_workers")]
 
+CALM = {"heartbeat_interval": "1s", "backup_timeout": "3s"}
+"""Timers with which minutes of a pair cost little."""
+
+
+def contains(estimate, truth, within):
+    return truth - within <= estimate["low"] <= truth <= estimate["high"] <= truth + within
+
 
 def lasts(harm, seconds):
-    return seconds - 2 <= harm["seconds"]["low"] <= harm["seconds"]["high"] <= seconds + 2
+    return seconds - 2 <= harm["seconds"]["low"] <= harm["seconds"]["high"] <= seconds + 4
+
+
+def at_rate(rate, design):
+    return design | {"workload": design.get("workload", {}) | {"rate": rate}}
 
 
 def test_review_has_the_known_answers():
-    faults = {"primary": crash("leader", "4h"), "backup": crash("n2", "5m")}
-    document = review_of({"hot": HOT, "manual": pair("15m")}, faults)
+    faults = {"primary": crash("leader", "4h"), "backup": crash("n2", "2m")}
+    designs = {"hot": HOT, "manual": pair("3m", **CALM)}
+    document = review_of(designs, faults, ["downtime < 30s"])
     msgspec.convert(document, ReviewDocument)
     hot, manual = document["designs"]
     assert (hot["verdict"], manual["verdict"], document["verdict"]) == ("pass", "fail", "pass")
     assert document["exit_code"] == ExitCode.PASSED
-    assert document["two_faults_s"] == pytest.approx((2 * 14_400 + 2 * 300) ** 2 / 2 / 31_557_600)
 
     promoted, waited = manual["cells"]
-    assert lasts(harm_of(promoted), 900)
-    assert lasts(harm_of(waited), 300)
+    assert lasts(harm_of(promoted), 180)
+    assert lasts(harm_of(waited), 120)
     assert (promoted["operator_command"], waited["operator_command"]) == ("promote", "")
-    assert manual["year"]["bad_minutes"]["high"] == pytest.approx(2 * 15 + 2 * 5, rel=0.01)
+    assert promoted["simulated_s"][0] > 180
+    assert promoted["simulated_s"][0] + promoted["skipped_s"] == pytest.approx(4 * 3600)
+    assert manual["year"]["bad_minutes"]["high"] == pytest.approx(2 * 3 + 2 * 2, rel=0.02)
     assert hot["year"]["bad_minutes"]["high"] < 0.1
+    # A write from the west crosses to the primary, and the primary waits for its backup: two round trips of 30 ms.
+    assert (hot["nodes"], hot["write_latency"]["region"]) == (2, "west")
+    assert hot["write_latency"]["p50_s"] == pytest.approx(0.06, abs=0.01)
 
-    document["designs"] = [manual]
+    document["designs"] = [manual | {"cells": [waited]}]
     folder = Path(document["folder"])
     record_runs(document, folder)
-    assert Path(shlex.split(promoted["command"])[-1]) == folder / promoted["file"]
-    assert read_run(folder / promoted["run"]).verdict.violated == ["downtime"]
+    assert Path(shlex.split(waited["command"])[-1]) == folder / waited["file"]
+    run = read_run(folder / waited["run"])
+    assert f"{waited['simulated_s'][0]:.0f}s of the fault's 2m" in run.experiment.description
 
 
 def test_operator_lets_a_primary_go_on_alone():
-    cell = cell_of(pair("15m"), crash("n2", "4h"))
+    cell = cell_of(at_rate(2, pair("2m", **CALM)), crash("n2", "4h"))
     assert cell["operator_command"] == "drop-backup"
-    assert lasts(harm_of(cell), 900)
+    assert lasts(harm_of(cell), 120)
+
+
+def test_operator_promotes_a_standby_that_lags_although_the_budget_only_loses_by_it():
+    design = at_rate(4, pair("2m", mode="asynchronous", lag="30s", **CALM))
+    cell = cell_of(design, crash("leader", "10m"), ["lost-writes <= 10", "rpo <= 20s", "rpo <= 40s"])
+    assert contains(cell["rpo_s"], 30, within=5)
+    assert contains(cell["lost_writes"], 30 * 2, within=45)
+    assert [threshold["result"] for threshold in cell["thresholds"]] == ["fail", "fail", "pass"]
 
 
 def test_long_timeout_ends_the_outage_before_the_operator_comes():
-    design = pair("15m", failover="automatic", failure_timeout="30s")
-    cell = cell_of(design, crash("leader", "30m"), ["downtime < 40s", "downtime < 20s"])
+    design = at_rate(4, pair("15m", failover="automatic", failure_timeout="30s", **CALM))
+    cell = cell_of(design, crash("leader", "30m"), ["downtime < 70s", "downtime < 20s"])
     assert lasts(harm_of(cell), 30)
     assert [threshold["result"] for threshold in cell["thresholds"]] == ["pass", "fail"]
     assert not cell["operator_command"]
 
 
-def test_long_lag_loses_its_writes_although_no_run_exceeds_the_limit():
-    design = pair(failover="automatic", mode="asynchronous", lag="5m")
-    cell = cell_of(design, crash("leader", "30m"), ["lost-writes <= 500"])
-    assert lasts(harm_of(cell, LOSS_TIME), 300)
-    assert cell["lost_writes"]["low"] == pytest.approx(300 * 10, rel=1 / 3)
-    assert (cell["verdict"], cell["thresholds"][0]["result"]) == ("fail", "fail")
+def test_random_timer_shows_a_range_and_how_many_seeds_fail():
+    """Each follower waits for 20 to 40 s, so the first of two takes over 24 s with a probability of 64 %."""
+    options = {"election_timeout_min": "20s", "heartbeat_interval": "2s"}
+    design = {"system": {"pattern": "raft", "nodes": 3, "options": options}, "workload": {"rate": 2}}
+    cell = cell_of(design, crash("leader", "1h"), ["downtime < 24s"])
+    seconds = harm_of(cell)["seconds"]
+    assert cell["verdict"] == "fail"
+    assert 0 < cell["failed_seeds"] < cell["seeds"]
+    assert 17 <= seconds["low"] < 24 < seconds["high"]
+
+
+def test_wiping_the_only_copy_exceeds_every_limit():
+    design = {"system": {"pattern": "single", "nodes": 1}, "workload": {"rate": 4}}
+    cell = cell_of(design, crash("n1", "10m") | {"disk": "wipe"}, ["lost-writes <= 1000", "rpo <= 1h"])
+    assert cell["loses_all_data"]
+    assert [threshold["result"] for threshold in cell["thresholds"]] == ["fail", "fail"]
+    assert "durability" in cell["failed_checks"]
 
 
 def test_limit_on_tries_runs_out():
@@ -75,62 +113,69 @@ def test_limit_on_tries_runs_out():
     ("design", "fault"),
     [
         pytest.param(HOT | {"cpu": {"message": "1ms"}}, crash("leader", "1h"), id="cpu"),
-        pytest.param(HOT, {"kind": "bandwidth", "bytes_per_second": 10**6, "duration": "1h"}, id="bandwidth"),
         pytest.param(HOT, {"kind": "loss", "probability": "5%", "duration": "1h"}, id="random-loss"),
         pytest.param(
-            HOT,
-            {"kind": "loss", "match": {"message": "state_transfer"}, "duration": "1h"},
-            id="no-effect",
+            # A worker needs 102 ms for a task, and without the other one, it gets a task every 100 ms.
+            at_rate(10, {"system": {"pattern": "leader-workers", "nodes": 4, "options": {"task_time": "102ms"}}}),
+            crash("n4", "1h"),
+            id="slow-queue",
         ),
     ],
 )
-def test_cell_that_proves_no_limit_makes_the_year_a_lower_bound(design, fault):
+def test_fault_that_may_worsen_gets_no_tick_without_its_whole_length(design, fault, monkeypatch):
+    monkeypatch.setattr(runs, "MAX_EVENTS", 20_000)
     document = review_of({"design": design}, {"fault": fault})
     [row] = document["designs"]
+    [cell] = row["cells"]
     assert (row["verdict"], document["exit_code"]) == ("unknown", ExitCode.UNKNOWN)
-    assert harm_of(row["cells"][0])["seconds"]["high"] is None
+    assert harm_of(cell)["seconds"]["high"] is None
     assert row["year"]["bad_minutes"]["high"] is None
-    assert not document["faults"][0]["is_harmless"]
+    assert "--full-length" in cell["advice"]
 
 
-def test_queue_that_grows_slowly_gets_no_tick():
-    """A worker needs 102 ms for a task, and without the other one, it gets a task every 100 ms."""
-    system = {"pattern": "leader-workers", "nodes": 4, "options": {"task_time": "102ms"}}
-    cell = cell_of({"system": system, "workload": {"rate": 10}}, crash("n4", "1h"))
-    assert cell["verdict"] == "unknown"
-    assert cell["bad_minutes"]["high"] is None
+def test_run_beyond_the_budget_names_its_longest_time_and_shortest_period(monkeypatch):
+    monkeypatch.setattr(runs, "MAX_EVENTS", 10_000)
+    cell = cell_of(at_rate(2, pair("4h")), crash("leader", "8h"))
+    assert (cell["verdict"], cell["harms"]) == ("unknown", [])
+    assert cell["option"] == "system.options.heartbeat_interval"
+    assert "system.operator_delay is 4h" in cell["why"]
 
 
-@pytest.mark.conformance
-def test_lease_that_costs_no_whole_multiple_is_unknown():
-    design = store("multi-paxos", ["n1", "n2"], ["n3"], options={"lease": "60s"})
-    cell = cell_of(design, crash("leader", "30m"), ["downtime < 63s"])
-    assert (cell["verdict"], harm_of(cell)["seconds"], cell["bad_minutes"]) == ("unknown", None, None)
+def test_other_metric_is_judged_on_the_whole_fault():
+    """The first seconds of this fault have an availability below 90 %, and all of it one above."""
+    design = at_rate(4, pair(failover="automatic", failure_timeout="8s", **CALM))
+    cell = cell_of(design, crash("leader", "5m"), ["availability >= 95% during faults"])
+    assert (cell["verdict"], cell["skipped_s"], cell["simulated_s"]) == ("pass", 0, [300])
 
 
-def test_other_metric_counts_only_if_the_length_makes_no_difference():
-    budget = ["leader-changes <= 5", "availability >= 50%", "availability >= 99.9%"]
-    cell = cell_of(HOT, crash("leader", "1h"), budget)
-    assert [threshold["result"] for threshold in cell["thresholds"]] == ["pass", "unknown", "unknown"]
-    assert cell["verdict"] == "unknown"
+def test_one_cell_runs_at_its_full_length():
+    Path("pair.toml").write_text("""
+        workload.rate = 4
+        system = { pattern = "primary-backup", nodes = 2 }
+        faults = [
+          { name = "primary", kind = "crash", target = "leader", duration = "90s", per_year = 1 },
+          { name = "backup", kind = "crash", target = "n2", duration = "4h", per_year = 1 },
+        ]
+    """)
+    result = chaosctl("compare pair.toml --cell pair/primary --full-length --json")
+    [[cell]] = [design["cells"] for design in json.loads(result.stdout)["designs"]]
+    assert (cell["fault"], cell["skipped_s"], cell["simulated_s"]) == ("primary", 0, [90])
 
-
-def test_short_fault_is_measured():
-    cell = cell_of(pair(), crash("leader", "6s"), ["availability >= 99%"])
-    assert (cell["verdict"], cell["is_projected"], cell["simulated_s"]) == ("fail", False, [6])
+    assert "pair/primary" in str(chaosctl("compare pair.toml --cell pair/primry").exception)
 
 
 def test_partial_outage_has_its_share():
     cell = cell_of(RAFT, isolation("n1", "10m"))
     assert cell["is_partial_outage"]
-    assert cell["failing_share"] == pytest.approx(0.25)
-    assert cell["bad_minutes"]["low"] == pytest.approx(2.5, rel=0.02)
+    assert cell["failing_share"] == pytest.approx(0.25, abs=0.01)
+    assert cell["bad_minutes"]["low"] == pytest.approx(2.5, rel=0.03)
 
 
-def test_seeds_give_the_worst_cell_and_the_mean_year():
+def test_seeds_give_the_range_of_a_cell_and_the_mean_year():
     """The seed chooses the victim. Without its primary this pair is down, and without its backup it is not."""
     [row] = review_of({"pair": pair(mode="asynchronous")}, {"any": crash("random", "10m")}, seeds=4)["designs"]
-    assert lasts(harm_of(row["cells"][0]), 600)
+    seconds = harm_of(row["cells"][0])["seconds"]
+    assert (seconds["low"], round(seconds["high"], -1)) == (0, 600)
     seeds_down = row["year"]["bad_minutes"]["low"] / (2 * 10) * 4
     assert round(seeds_down, 1) in (1, 2, 3)
 
