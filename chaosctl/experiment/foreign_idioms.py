@@ -107,6 +107,7 @@ DESIGNS = {
     "async-replication": ("primary-backup", "mode", "asynchronous"),
     "asynchronous-replication": ("primary-backup", "mode", "asynchronous"),
     "synchronous-replication": ("primary-backup", "mode", "synchronous"),
+    "semi-synchronous-replication": ("primary-backup", "mode", "semi-synchronous"),
     "no-partition": ("primary-backup", "failover", "automatic"),
     "phi-accrual": ("failure-detector", "detector", "phi-accrual"),
 }
