@@ -6,7 +6,7 @@ The last columns have what belongs to no fault: the availability of a year, and 
 """
 
 import math
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 
 from chaosctl.recording.files.verdict_document import Verdict
 from chaosctl.reports.screen.blocks import PER_YEAR, Matrix, MatrixFact, MatrixLine, MatrixRow
@@ -57,24 +57,35 @@ def _row(design: ReviewedDesign, cells: Sequence[ReviewCell], pages: Mapping[str
     bad_minutes = _sum_text(year["bad_minutes"], unit_s=S_PER_MINUTE)
     downtime = MatrixLine("down", list(map(_downtime, cells)), bad_minutes, sum_label="bad minutes")
     losses = MatrixLine("writes lost", list(map(_lost_writes, cells)), _lost_writes_of_year(design))
-    others = [MatrixLine("partly down", list(map(_partial_outage, cells)))]
-    for damage in dict.fromkeys(filter(None, (cell["permanent_damage"] for cell in cells))):
-        texts = [FOR_EVER if cell["permanent_damage"] == damage else "" for cell in cells]
-        others.append(MatrixLine(printable(damage), texts, FOR_EVER))
-    labels = TRANSACTION_LABELS if design["has_transactions"] else STORE_LABELS
-    for name in dict.fromkeys(harm["name"] for cell in cells for harm in cell["harms"]):
-        if name != DOWNTIME:
-            times = [_lasting_harm(cell, name) for cell in cells]
-            total = FOR_EVER if FOR_EVER in times else _sum_text(year["harms_s"].get(name), unit_s=1)
-            others.append(MatrixLine(labels.get(name, printable(name)), times, total))
-    others.append(MatrixLine("fails", list(map(_other_failures, cells))))
-    others.append(MatrixLine("seeds failed", list(map(_failed_seeds, cells))))
+    others = [
+        MatrixLine("partly down", list(map(_partial_outage, cells))),
+        *_damage_lines(cells),
+        *_wait_lines(design, cells),
+        MatrixLine("fails", list(map(_other_failures, cells))),
+        MatrixLine("seeds failed", list(map(_failed_seeds, cells))),
+    ]
     return MatrixRow(
         printable(design["name"]),
         [Verdict(cell["verdict"]) for cell in cells],
         [downtime, losses, *(line for line in others if any(line.cells))],
         [pages.get(cell["run"], "") for cell in cells],
     )
+
+
+def _damage_lines(cells: Sequence[ReviewCell]) -> Iterator[MatrixLine]:
+    for damage in dict.fromkeys(cell["permanent_damage"] for cell in cells):
+        if damage:
+            texts = [FOR_EVER if cell["permanent_damage"] == damage else "" for cell in cells]
+            yield MatrixLine(printable(damage), texts, FOR_EVER)
+
+
+def _wait_lines(design: ReviewedDesign, cells: Sequence[ReviewCell]) -> Iterator[MatrixLine]:
+    labels = TRANSACTION_LABELS if design["has_transactions"] else STORE_LABELS
+    for name in dict.fromkeys(harm["name"] for cell in cells for harm in cell["harms"]):
+        if name != DOWNTIME:
+            times = [_lasting_harm(cell, name) for cell in cells]
+            total = FOR_EVER if FOR_EVER in times else _sum_text(design["year"]["harms_s"].get(name), unit_s=1)
+            yield MatrixLine(labels.get(name, printable(name)), times, total)
 
 
 # Cells.

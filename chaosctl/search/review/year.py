@@ -1,5 +1,6 @@
 """Sums the cells of a review into rows and years."""
 
+import math
 from collections.abc import Iterable, Sequence
 from itertools import combinations
 
@@ -33,14 +34,12 @@ def year_of(
         for cell in cells:
             weighted.append((fault.per_year / len(cells), cell))
             names |= dict.fromkeys(harm["name"] for harm in cell["harms"])
-    losses = [(weight, cell) for weight, cell in weighted if cell["lost_writes"] != _NOTHING]
-    has_rpo = all(cell["rpo_s"] or not cell["lost_writes"] for _, cell in losses)
     availability = _availability(faults, seeds_by_fault)
     undecided = [cell["fault"] for _, cell in weighted if cell["verdict"] == "unknown"]
     return {
         "bad_minutes": _sum((weight, cell["bad_minutes"]) for weight, cell in weighted),
         "lost_writes": _sum((weight, cell["lost_writes"]) for weight, cell in weighted),
-        "rpo_s": _sum((weight, cell["rpo_s"]) for weight, cell in losses) if has_rpo else None,
+        "rpo_s": _rpo_s(weighted),
         "harms_s": {name: _sum((weight, _seconds_of(name, cell)) for weight, cell in weighted) for name in names},
         "availability": availability,
         "thresholds": [_judge(threshold, availability, undecided) for threshold in budget],
@@ -64,6 +63,13 @@ def is_harmless(cell: ReviewCell) -> bool:
         if harm["name"] == DOWNTIME and seconds["low"]:
             return False
     return True
+
+
+def _rpo_s(weighted: Sequence[tuple[float, ReviewCell]]) -> Estimate | None:
+    losses = [(weight, cell) for weight, cell in weighted if cell["lost_writes"] != _NOTHING]
+    if any(cell["lost_writes"] and not cell["rpo_s"] for _, cell in losses):
+        return None
+    return _sum((weight, cell["rpo_s"]) for weight, cell in losses)
 
 
 def _availability(faults: Sequence[YearlyFault], seeds_by_fault: Sequence[Sequence[ReviewCell]]) -> Estimate:
@@ -103,12 +109,7 @@ def _seconds_of(name: str, cell: ReviewCell) -> Estimate | None:
 def _sum(terms: Iterable[tuple[float, Estimate | None]]) -> Estimate:
     """Return the weighted sum. An unknown term counts as at least 0."""
     low = high = 0.0
-    has_upper_bound = True
     for weight, estimate in terms:
-        if estimate is not None:
-            low += weight * estimate["low"]
-        if estimate is None or estimate["high"] is None:
-            has_upper_bound = False
-        else:
-            high += weight * estimate["high"]
-    return {"low": low, "high": high if has_upper_bound else None}
+        low += weight * estimate["low"] if estimate else 0
+        high += math.inf if estimate is None or estimate["high"] is None else weight * estimate["high"]
+    return {"low": low, "high": None if math.isinf(high) else high}
