@@ -364,8 +364,10 @@ def _pattern_facts(entry: PatternEntry) -> dict[str, str]:
         "Roles": ", ".join(roles),
         "Workloads": ", ".join(_link(name, "workloads.md") for name in entry.workloads),
         "Checks": ", ".join(checks),
-        "Grace": f"{pattern.grace:g} s",
     }
+    for workload, names in pattern.checks_by_workload.items():
+        facts[f"Checks with `{workload}`"] = ", ".join(_link(name, "checks.md") for name in names)
+    facts["Grace"] = f"{pattern.grace:g} s"
     if pattern.settle:
         facts["Settle"] = f"{pattern.settle:g} s"
     return facts

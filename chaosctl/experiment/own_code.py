@@ -11,6 +11,7 @@ import inspect
 import os
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
+from itertools import chain
 from pathlib import Path
 from typing import Any
 
@@ -81,7 +82,7 @@ def with_own_names(catalogue: Catalogue, data: TomlTable, diagnostics: Diagnosti
     for path, name in patterns.items():
         for problem in _declaration_errors(name, catalogue):
             diagnostics.add(path, f"{name}: {problem}")
-        checks += filter(is_user_file, catalogue.load_pattern(name).checks)
+        checks += filter(is_user_file, _declared_checks(catalogue.load_pattern(name)))
     diagnostics.raise_if_any()
     invariants = [each for name in patterns.values() for each in catalogue.load_pattern(name).invariants_by_name]
 
@@ -102,11 +103,15 @@ def with_own_names(catalogue: Catalogue, data: TomlTable, diagnostics: Diagnosti
     )
 
 
+def _declared_checks(pattern: Pattern) -> list[str]:
+    return list(chain(pattern.checks, *pattern.checks_by_workload.values()))
+
+
 def _declaration_errors(file: str, catalogue: Catalogue) -> Iterator[str]:
     """Yield the errors in the workloads, checks and invariants that the user's pattern declares."""
     pattern = catalogue.load_pattern(file)
     yield from _name_errors("workload", pattern.workloads, catalogue.workloads)
-    yield from _name_errors("check", pattern.checks, catalogue.all_checks)
+    yield from _name_errors("check", _declared_checks(pattern), catalogue.all_checks)
     yield from _invariant_errors(pattern, catalogue.all_checks)
 
 
