@@ -106,6 +106,15 @@ def test_each_invariant_is_a_check_with_its_own_name():
         run({"expect.verdict": "fail", "expect.violates": ["never_ahead"]})
 
 
+@pytest.mark.parametrize("option", ["broker", "relay"])
+def test_the_name_of_an_option_does_not_excuse_a_violation(option):
+    write_toy(CUTS_ITS_LOG, LOG_IS_WHOLE, invariants="(rule,), options=Own")
+    options = f'from chaosctl import Options\nclass Own(Options, frozen=True):\n    {option}: str = "n1"\n'
+    Path("toy.py").write_text(options + Path("toy.py").read_text())
+
+    assert run().checks["rule"].result == "fail"
+
+
 def test_an_old_run_is_held_against_a_new_invariant():
     write_toy(CUTS_ITS_LOG, invariants="()")
     folder = run(results="results").folder

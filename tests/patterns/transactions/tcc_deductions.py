@@ -1,9 +1,9 @@
-"""A second business for `tcc`: it takes money at Try already, and gives it back at Cancel."""
+"""Other businesses for `tcc`: one takes the money at Try already, and a broken one reserves nothing."""
 
 from dataclasses import replace
 
 from chaosctl.patterns.transactions import accounts
-from chaosctl.patterns.transactions.tcc import TCC, Participant
+from chaosctl.patterns.transactions.tcc import TCC, Participant, Reservations
 
 
 class Deductions:
@@ -30,6 +30,23 @@ DEDUCTING = replace(
     TCC,
     name="deducting",
     roles={**TCC.roles, "participant": Deducting},
-    checks=tuple(check for check in TCC.checks if check != "no-fractured-reads-per-node"),
+    checks=tuple(
+        each for each in TCC.checks if each not in ("no-fractured-reads-per-node", "no-dangling-reservations")
+    ),
     broken={},
 )
+
+
+class OnlyLooks(Reservations):
+    """Two transfers can both pass Try for the same money."""
+
+    async def try_(self, transaction, wanted): ...
+
+    async def release(self, transaction, account, change): ...
+
+
+class Looking(Participant):
+    business = OnlyLooks()
+
+
+ONLY_LOOKING = replace(TCC, name="only-looking", roles={**TCC.roles, "participant": Looking}, broken={})

@@ -18,3 +18,11 @@ def _install_deducting_pattern(install):
 def test_second_business_passes_what_the_first_does(name, simulate):
     run = simulate(f"tcc/{name}", overrides=['system.pattern="deducting"'])
     assert run.verdict == "pass", run.why
+
+
+def test_a_try_that_reserves_nothing_fails_although_no_account_is_overdrawn(install, simulate):
+    install("only-looking", "tests.patterns.transactions.tcc_deductions:ONLY_LOOKING")
+    rich = ['system.pattern="only-looking"', "system.options.balance=100000"]
+    run = simulate("tcc/no-fault", overrides=rich)
+    assert run.verdict == "fail"
+    assert "reserved" in run.why

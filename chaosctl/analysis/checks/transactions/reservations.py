@@ -30,8 +30,8 @@ from chaosctl.support.units import END_OF_TIME
 def find_wrong_reservation(recording: Recording) -> CheckResult | None:
     """Find an audit during which a node had reserved more or less than its open Tries need."""
     all_lists = events_of(recording, Frozen)
-    # A business that takes the money at Try never lists a reservation, and needs none.
-    if not any(frozen.accounts for frozen in all_lists) or not _do_events_match_rows(recording):
+    # A business that takes the money at Try emits no such event. An empty list says that nothing is reserved.
+    if not all_lists or not _do_events_match_rows(recording):
         return None
     lists_by_node = group_by_node(all_lists)
     tries_by_node = _tries_by_node(recording)
