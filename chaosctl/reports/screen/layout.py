@@ -73,10 +73,11 @@ def screen_lines(screen: Screen, symbols: Symbols, *, is_whole: bool = False) ->
     ]
     taken_rows = 1 + ANSWER_LINES + sum(map(len, [*blocks, screen.steps, screen.next_steps]))
     last_lines = list(_last_lines(screen, symbols, _note_lines(screen, ROWS - taken_rows), is_whole=is_whole))
-    free_rows = sys.maxsize if is_whole else ROWS - 1 - sum(map(len, [*blocks, screen.steps, last_lines]))
+    free_rows = ROWS - 1 - sum(map(len, [*blocks, screen.steps, last_lines]))
+    if is_whole or screen.matrix:  # A matrix may need any number of rows, and must not crowd out the answer.
+        free_rows = sys.maxsize
     own_rows = ANSWER_LINES + 1 if screen.tells_origin else ANSWER_LINES
-    answer_rows = ROWS if screen.matrix else max(own_rows, free_rows)  # Its end names the undecided designs.
-    answer = _answer_lines(screen.answer, symbols, own_rows, limit=max(answer_rows, free_rows))
+    answer = _answer_lines(screen.answer, symbols, own_rows, limit=max(own_rows, free_rows))
     steps = _step_lines(screen.steps, symbols, free_rows - len(answer))
     lines = [*alert_lines(screen.alerts), headline_text(screen.headline, symbols), *answer]
     spare_rows = free_rows - len(answer) - (len(steps) - len(screen.steps))
