@@ -4,9 +4,9 @@
     document = run_review(review, seeds, folder, dask=None, progress=lambda finished, total: None)
     record_runs(document, folder)  # Only for pages that open each cell's run.
 
-Each seed of a cell is one job of the pool. `timers.py` lists the design's real timers, and `schedule.py` writes an
-experiment that waits for them. `runs.py` chooses and simulates such experiments, `outcome.py` extends one run to the
-fault's real length, `rulings.py` judges that, and `cell.py` joins the seeds. `normal_day.py` runs without a fault.
+Each seed of a cell is one job of the pool. `schedule.py` writes an experiment that waits for the design's real
+timers. `runs.py` chooses and simulates such experiments, `outcome.py` extends one run to the fault's real length,
+`rulings.py` judges that, and `cell.py` joins the seeds. `normal_day.py` runs without a fault.
 
 `year.py` sums the cells of a design, and `document.py` has the result.
 """
@@ -27,6 +27,7 @@ from chaosctl.recording.files.folder import SCHEMA_VERSION, create_run_folder, w
 from chaosctl.recording.files.verdict_document import Verdict
 from chaosctl.runner.planning import load_plan
 from chaosctl.runner.run import run_in_simulation
+from chaosctl.runner.subjects.timers import Timers
 from chaosctl.search.pool import simulation_pool
 from chaosctl.search.pool.local import JobFailure, JobRunner
 from chaosctl.search.review.cell import FilledCell, empty_cell, fill_cell, of_all_seeds, seeds_to_reach
@@ -34,7 +35,6 @@ from chaosctl.search.review.document import ReviewCell, ReviewDocument, Reviewed
 from chaosctl.search.review.normal_day import NormalDay, NormalDayJob, design_threshold, measure_normal_day
 from chaosctl.search.review.rulings import Ruling
 from chaosctl.search.review.schedule import Schedule
-from chaosctl.search.review.timers import Timers
 from chaosctl.search.review.year import VERDICTS_FROM_BEST, is_harmless, two_faults_s, year_of
 from chaosctl.support.errors import ExitCode, RunError
 from chaosctl.support.text import path_argument, safe_name
@@ -135,7 +135,9 @@ class _Jobs:
         self.is_done = self.has_errors = False
         self._seeds = seeds
         # A long job that began last would leave the other workers idle.
-        designs = sorted(review.designs, key=lambda each: -(each.operator_delay_s or 0) - Timers(each).reaction_s)
+        designs = sorted(
+            review.designs, key=lambda each: -(each.operator_delay_s or 0) - Timers(each.experiment).reaction_s
+        )
         self._cells = [Schedule(*each, seeds.start, is_full=full_length) for each in product(designs, review.faults)]
         self._waiting: list[Schedule | NormalDayJob] = [*self._missing_seeds()]
         self._waiting += [NormalDayJob(design, review.normal_day_budget, seeds.start) for design in designs]
@@ -180,7 +182,7 @@ def _row(review: Review, design: Design, jobs: _Jobs, folder: Path, number: int)
     """Return a design with all seeds of each cell, and save the experiment of each cell's worst seed."""
     seeds_by_fault = [list(jobs.filled[design.name, fault.name].values()) for fault in review.faults]
     normal_day = jobs.normal_days.get(design.name) or NormalDay.unmeasured(review.normal_day_budget)
-    subject = Timers(design).subject
+    subject = Timers(design.experiment).subject
     cells = []
     for column, of_seeds in enumerate(seeds_by_fault, start=1):
         worst = of_all_seeds(of_seeds)

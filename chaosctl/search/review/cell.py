@@ -41,8 +41,8 @@ def fill_cell(schedule: Schedule) -> FilledCell:
     schedule = outcome.schedule
     cell["failed_checks"] = failed_checks(outcome)
     for judged in outcome.verdict.thresholds:
-        text, ruling = judged.text or judged.metric, ruling_on(judged, outcome)
-        cell["thresholds"].append({"text": text, "metric": judged.metric, "result": ruling.result.value})
+        text, ruled = judged.text or judged.metric, ruling_on(judged, outcome)
+        cell["thresholds"].append({"text": text, "metric": judged.metric, "result": ruled.result.value})
     cell["harms"] = [_harm_of(name, outcome) for name in outcome.harms]
     cell["failing_share"] = outcome.window.failing_share
     cell["is_partial_outage"] = outcome.window.failing_share > 0 and not outcome.stays_down
@@ -54,7 +54,8 @@ def fill_cell(schedule: Schedule) -> FilledCell:
     cell["operator_command"] = schedule.command.command if schedule.command else ""
     cell["simulated_s"] = [schedule.length_s]
     cell["skipped_s"] = schedule.skipped_s
-    return FilledCell(cell, schedule.experiment_toml(), _seeds_needed(outcome))
+    is_undecidable = bool(cell["option"] or outcome.gaps)  # Other seeds would end in the same way.
+    return FilledCell(cell, schedule.experiment_toml(), 1 if is_undecidable else _seeds_needed(outcome))
 
 
 def empty_cell(schedule: Schedule, ruling: Ruling) -> ReviewCell:
@@ -110,14 +111,13 @@ def _seeds_needed(outcome: Outcome) -> int:
     """Another seed may draw a longer timeout, or a leader that the fault hits. An operator's delay is not drawn."""
     schedule, downtime = outcome.schedule, outcome.harms[DOWNTIME]
     timeout_s = schedule.timers.longest_timeout_s
-    if schedule.command or outcome.stays_down:
-        return 1
-    if not downtime.low and not schedule.timers.subject.pattern.leader_event:
+    if math.isinf(downtime.high) or not (downtime.low or schedule.timers.subject.pattern.leader_event):
         return 1
     if downtime.high + timeout_s > downtime_limit_s(schedule.design) > downtime.low:
         return SEEDS_FOR_TICK
     is_long = timeout_s > TIMEOUTS_IN_A_ROW * schedule.timeout_s
-    return SEEDS_FOR_RANGE if is_long and downtime.low > schedule.timeout_s else 1
+    has_ended_by_itself = downtime.low > schedule.timeout_s and not (schedule.command or outcome.stays_down)
+    return SEEDS_FOR_RANGE if is_long and has_ended_by_itself else 1
 
 
 def seeds_to_reach(of_seeds: Sequence[FilledCell]) -> int:

@@ -1,6 +1,7 @@
 """What a design costs without a fault, from one short run at the full rate."""
 
 from copy import deepcopy
+from dataclasses import replace
 from typing import NamedTuple, Self
 
 from chaosctl.analysis.verdict.normal_day import judge_normal_day, write_latency
@@ -9,10 +10,12 @@ from chaosctl.experiment.model import GENERATED, Threshold
 from chaosctl.experiment.review import Design
 from chaosctl.experiment.toml.dump import dump_tables
 from chaosctl.recording.files.verdict_document import ThresholdResult, Verdict
+from chaosctl.runner.runtimes.event_loop import EventBudgetError
 from chaosctl.runner.search_runs import record_in_memory
+from chaosctl.runner.subjects.timers import Timers
 from chaosctl.search.review.document import DesignThreshold, WriteLatency
-from chaosctl.search.review.schedule import BEFORE_S, region_count, stages, time_text
-from chaosctl.search.review.timers import Timers
+from chaosctl.search.review.runs import MAX_EVENTS
+from chaosctl.search.review.schedule import BEFORE_S, rate_of, region_count, stages, time_text
 from chaosctl.search.seed_job import SeedJob, plan_of
 
 REQUESTS = 200
@@ -41,14 +44,18 @@ class NormalDay(NamedTuple):
 
 def measure_normal_day(job: NormalDayJob) -> NormalDay:
     """Simulate the design. Its load begins only when it has a leader, because a normal day has no first election."""
-    design, rate = job.design, job.design.experiment.rate
-    assert rate, "every design of a review has a rate"
-    start_s = BEFORE_S + Timers(design).warm_up_s
+    design, rate = job.design, rate_of(job.design)
+    start_s = BEFORE_S + Timers(design.experiment).warm_up_s
     end_s = start_s + REQUESTS * region_count(design) / rate
     data = deepcopy(design.data) | {"duration": time_text(end_s), "grace": "0s", "settle": "0s"}
+    data.pop("expect", None)
     data[GENERATED] = {"drawn_faults": True}  # Some keys of the design may need a fault otherwise.
     data["workload"]["stages"] = [{"duration": "0s", "rate": 0}, *stages([(start_s, end_s)], 0, rate)]
-    recording = record_in_memory(plan_of(SeedJob(dump_tables(data), job.seed)), messages_wanted=False)
+    plan = replace(plan_of(SeedJob(dump_tables(data), job.seed)), max_events=MAX_EVENTS)
+    try:
+        recording = record_in_memory(plan, messages_wanted=False)
+    except EventBudgetError:  # The cells wait for the same timers, and their notes name them.
+        return NormalDay.unmeasured(job.budget)
 
     thresholds = judge_normal_day(job.budget, recording)
     if latency := write_latency(recording):

@@ -76,6 +76,11 @@ class Outcome:
     def _added_s(self) -> float:
         return self.schedule.skipped_s if self.is_conclusive else 0
 
+    @property
+    def _recovery_doubt_s(self) -> float:
+        """The real repair falls at another point of each timeout, so the recovery can differ by a whole one."""
+        return self.schedule.timers.longest_timeout_s if self._added_s else 0
+
     def _proven(self, low: float, high: float) -> Bounds:
         return Bounds(low, high if self.is_conclusive and not self.gaps else math.inf)
 
@@ -110,9 +115,13 @@ class Outcome:
     def downtime(self, clients: Slice) -> Bounds:
         lows_s, highs_s = [0.0], []
         for outage in outages_of(self.recording).counted_for_slice(clients):
-            added_s = self._added_s if self.window.is_filled_by(outage) else 0
-            lows_s.append(outage.proven_s + added_s)
-            highs_s.append(math.inf if outage.is_open else outage.gap_s + added_s)
+            low_s, high_s = outage.proven_s, math.inf if outage.is_open else outage.gap_s
+            if self._added_s and self.window.is_filled_by(outage):
+                recovery_s = max(0, (outage.at_least[1] - self._start_ns) / NS_PER_S - self.schedule.length_s)
+                low_s += self._added_s - min(recovery_s, self._recovery_doubt_s)
+                high_s += self._added_s + self._recovery_doubt_s
+            lows_s.append(low_s)
+            highs_s.append(high_s)
         return self._proven(max(lows_s), max(highs_s, default=math.inf))
 
     @cached_property
@@ -165,7 +174,7 @@ class Outcome:
         """The failed requests, divided by those of a minute. Those before the fault may have waited for a leader."""
         calls = [call for call in workload_calls(self.recording) if call.ended_ns > self._start_ns]
         failed_s = sum(self._weight(call.due_ns) for call in calls if not call.is_in_time) / self.schedule.rate
-        error_s = self._added_s * self.window.failing_share_error
+        error_s = self._added_s * self.window.failing_share_error + self._recovery_doubt_s * self.window.failing_share
         return self._proven(max(0, failed_s - error_s) / S_PER_MINUTE, (failed_s + error_s) / S_PER_MINUTE)
 
     @cached_property

@@ -1,5 +1,6 @@
 """Chooses the run that stands for one seed of a cell: it aims the fault, calls the operator, and resolves doubts."""
 
+import math
 from dataclasses import replace
 
 from chaosctl.analysis.facts.phases import Phases
@@ -12,10 +13,10 @@ from chaosctl.recording.files.verdict_document import Verdict
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.runtimes.event_loop import EventBudgetError
 from chaosctl.runner.search_runs import record_in_memory, simulate_once
+from chaosctl.runner.subjects.timers import Timer
 from chaosctl.search.review.outcome import Outcome
 from chaosctl.search.review.rulings import Ruling, rulings_of, worst_ruling
 from chaosctl.search.review.schedule import Schedule
-from chaosctl.search.review.timers import Timer
 from chaosctl.search.seed_job import SeedJob, plan_of
 
 MAX_EVENTS = 1_000_000
@@ -34,7 +35,7 @@ def run_of(schedule: Schedule) -> tuple[Outcome | None, Ruling]:
         if _is_too_thin(outcome):
             outcome = _simulate(replace(outcome.schedule, may_thin=False), max_events)
         if _needs_whole_fault(outcome):
-            outcome = _simulate(replace(outcome.schedule, is_full=True), max_events)
+            outcome = _simulate(replace(outcome.schedule, is_full=True, at_most_s=math.inf), max_events)
     except EventBudgetError:
         ruling = worst_ruling(rulings_of(outcome))
         too_long = _over_budget(schedule, [Timer(schedule.fault.duration_s, "faults.duration")])

@@ -19,8 +19,8 @@ from chaosctl.experiment.values import TomlTable, duration_text
 from chaosctl.faults.fault import Fault
 from chaosctl.node.pattern import OutageCommand
 from chaosctl.runner.catalogue import catalogue
+from chaosctl.runner.subjects.timers import Timers
 from chaosctl.search.review.document import DOWNTIME
-from chaosctl.search.review.timers import Timers
 from chaosctl.support.text import safe_name
 
 BEFORE_S, AFTER_S = 2, 3
@@ -29,8 +29,8 @@ BEFORE_S, AFTER_S = 2, 3
 WINDOW_S, WINDOW_REQUESTS = 8, 80
 """The window has at least these seconds, and these requests in each region. They show a queue that grows by 2 %."""
 
-THIN_FROM_S = 60
-"""A shorter run has the full rate throughout, because its events leave little to thin."""
+THIN_FROM_S = 8
+"""If a design reacts faster, its run has the full rate throughout, because a thin load would hardly begin."""
 
 REQUESTS_PER_LIMIT = 16
 """A thin load has this many within a limit on downtime, so that gaps between rarer operations stay below it too."""
@@ -69,7 +69,7 @@ class Schedule:
 
     @cached_property
     def timers(self) -> Timers:
-        return Timers(self.design, self.injected.time_shift_s() if self.injected else 0)
+        return Timers(self.design.experiment, self.injected.time_shift_s() if self.injected else 0)
 
     @property
     def timeout_s(self) -> float:
@@ -101,13 +101,11 @@ class Schedule:
 
     @property
     def rate(self) -> float:
-        rate = self.design.experiment.rate
-        assert rate, "every design of a review has a rate"
-        return rate
+        return rate_of(self.design)
 
     @cached_property
     def thin_rate(self) -> float:
-        if self.is_full or not self.may_thin or self.start_s + self.length_s < THIN_FROM_S:
+        if self.is_full or not self.may_thin or self.operator_s + self.timers.reaction_s < THIN_FROM_S:
             return self.rate
         return min(self.rate, max(region_count(self.design), REQUESTS_PER_LIMIT / downtime_limit_s(self.design)))
 
@@ -169,6 +167,11 @@ class Schedule:
         if self.thin_rate < self.rate:
             sentences.append(f"Between events, it sends {self.thin_rate:.3g} of the {self.rate:g} requests a second.")
         return " ".join(sentences)
+
+
+def rate_of(design: Design) -> float:
+    assert design.experiment.rate, "every design of a review has a rate"
+    return design.experiment.rate
 
 
 def region_count(design: Design) -> int:

@@ -26,7 +26,7 @@ def contains(estimate, truth, within):
 
 
 def lasts(harm, seconds):
-    return seconds - 2 <= harm["seconds"]["low"] <= harm["seconds"]["high"] <= seconds + 4
+    return seconds - 2 <= harm["seconds"]["low"] <= harm["seconds"]["high"] <= seconds + 6
 
 
 def at_rate(rate, design):
@@ -123,7 +123,7 @@ def test_limit_on_tries_runs_out():
     ],
 )
 def test_fault_that_may_worsen_gets_no_tick_without_its_whole_length(design, fault, monkeypatch):
-    monkeypatch.setattr(runs, "MAX_EVENTS", 20_000)
+    monkeypatch.setattr(runs, "MAX_EVENTS", 30_000)
     document = review_of({"design": design}, {"fault": fault})
     [row] = document["designs"]
     [cell] = row["cells"]

@@ -1,9 +1,9 @@
-"""The timers of a design, which decide how long a run must wait before it has seen all that a fault does."""
+"""The timers of a pattern and its clients, which decide how long a run must wait to see all that a fault does."""
 
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from chaosctl.experiment.review import Design
+from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.timeouts import TIMEOUTS_IN_A_ROW
 from chaosctl.experiment.validation.options import duration_options
 from chaosctl.experiment.values import children
@@ -22,11 +22,11 @@ class Timer(NamedTuple):
 
 
 class Timers:
-    """The real times of one design. `shift_s` is the delay that a fault adds, which counts as one more timeout."""
+    """The real times of one experiment. `shift_s` is the delay that a fault adds, which counts as one more timeout."""
 
-    def __init__(self, design: Design, shift_s: float = 0) -> None:
-        subject = subject_of(design.experiment)
-        assert isinstance(subject, PatternSubject), "only a pattern can be simulated"
+    def __init__(self, experiment: Experiment, shift_s: float = 0) -> None:
+        subject = subject_of(experiment)
+        assert isinstance(subject, PatternSubject), "only a pattern declares its timers"
         self.subject = subject
         self.lags: list[Timer] = []
         """The options that delay something once, such as `lag` or `startup_time`."""
