@@ -71,6 +71,8 @@ def assert_agrees(case, simulate):
             break
 
     assert misses(cell, runs) == {}
+    unbounded = [name for name, (_low, high) in times_of_cell(cell).items() if math.isinf(high)]
+    assert unbounded == (["rpo"] if cell["loses_all_data"] else []), "such a time overlaps almost anything"
     assert cell["operator_command"] == (case.operator["command"] if case.operator else "")
     if has_tick:
         assert [run.why for run in runs if run.verdict == "fail"] == []
