@@ -21,11 +21,11 @@ from chaosctl.search.review.document import (
     ReviewDocument,
     ReviewedDesign,
 )
+from chaosctl.search.review.year import CONVERGENCE
 from chaosctl.support.text import printable
 from chaosctl.support.units import MS_PER_S, S_PER_MINUTE
 
 LOSS_METRICS = ("lost-writes", "rpo")
-CONVERGENCE = "convergence-time"
 
 ALL_DATA = "all data"
 FOR_EVER = "for ever"

@@ -12,6 +12,8 @@ from chaosctl.support.units import S_PER_MINUTE
 
 VERDICTS_FROM_BEST: tuple[CellVerdict, ...] = ("pass", "unknown", "fail")
 
+CONVERGENCE = "convergence-time"
+
 _NOTHING: Estimate = {"low": 0, "high": 0}
 
 
@@ -101,7 +103,8 @@ def _judge(threshold: Threshold, availability: Estimate, undecided: Sequence[str
 
 
 def _seconds_of(name: str, cell: ReviewCell) -> Estimate | None:
-    if not cell["harms"]:  # It was not simulated.
+    is_endless = name == CONVERGENCE and cell["permanent_damage"]
+    if is_endless or not cell["harms"]:  # Without harms, it was not simulated.
         return None
     return next((harm["seconds"] for harm in cell["harms"] if harm["name"] == name), _NOTHING)
 

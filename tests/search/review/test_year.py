@@ -7,7 +7,7 @@ import pytest
 from chaosctl.experiment.model import Threshold
 from chaosctl.experiment.review import YearlyFault
 from chaosctl.search.review.year import two_faults_s, year_of
-from tests.reports.searches.test_review import at_least, cell_of, exactly
+from tests.reports.searches.test_review import at_least, cell_of, exactly, harm
 
 YEAR_MINUTES = 525_960
 FOUR_NINES = Threshold(metric="availability", min=0.9999)
@@ -65,6 +65,12 @@ def test_a_year_sums_the_rpo_unless_a_loss_has_none():
     lossy, lossless = cell(lost_writes=exactly(9), rpo_s=exactly(300)), cell(rpo_s=None)
     assert year_of([fault(4), fault(2)], [[lossy], [lossless]], [])["rpo_s"] == exactly(1200)
     assert year_of([fault(4)], [[lossy | {"rpo_s": None}]], [])["rpo_s"] is None
+
+
+def test_permanent_damage_leaves_the_convergence_of_a_year_without_an_upper_bound():
+    harms = [harm("convergence-time", exactly(7))]
+    cells = [[cell(harms=harms)], [cell("fail", harms=harms, permanent_damage="money lost")]]
+    assert year_of([fault(4), fault(1)], cells, [])["harms_s"]["convergence-time"] == at_least(28)
 
 
 def test_only_different_faults_overlap():
