@@ -204,6 +204,13 @@ class Phases(msgspec.Struct, frozen=True):
         }
         return [(start_ns, end_ns) for start_ns, end_ns in spans_by_phase[phase] if start_ns < end_ns]
 
+    def possible_spans(self, phase: str) -> list[Span]:
+        """Return the `spans` of a phase if each `end` command took effect at its launch, which extends "after"."""
+        if phase != AFTER:
+            return self.spans(phase)
+        launches_ns = {end_ns: start_ns for start_ns, end_ns in self.uncertain_spans}
+        return [(launches_ns.get(start_ns, start_ns), end_ns) for start_ns, end_ns in self.spans(AFTER)]
+
     def cut_off_by_repair(self, spans: Sequence[Span], phase: str = ALL) -> list[Span]:
         """Return the waits that might never have ended if chaosctl had not repaired the faults.
 

@@ -19,6 +19,7 @@ from chaosctl.analysis.facts.visibility import visibility_of
 from chaosctl.analysis.facts.visibility.accesses import Read, Write, missed_by_final_reads
 from chaosctl.analysis.metrics.consistency import WITH_CONCURRENT_READS
 from chaosctl.analysis.metrics.metric import (
+    COMMAND_TIME,
     PHASES,
     Interval,
     Metric,
@@ -84,12 +85,15 @@ class ConvergenceTime(Metric):
         for phase in filter(observed.phases.spans, PHASES):
             value = longest_duration(observed, lags, phase)
             at_least_s = value.value or 0
-            at_most_s = longest_part_s(observed, possible, phase)
+            at_most_s = longest_part_s(observed, possible, phase, is_upper_bound=True)
             is_cut_off = observed.may_be_longer(possible, phase) or observed.may_be_longer(missed, phase)
-            if is_cut_off or longest_part_s(observed, hidden, phase) > at_least_s:
+            hidden_s = longest_part_s(observed, hidden, phase, is_upper_bound=True)
+            if is_cut_off or hidden_s > longest_part_s(observed, lags, phase, is_upper_bound=True):
                 value.mark_as_lower_bound()
             elif at_most_s > at_least_s:
                 value.extra["bounds"] = [at_least_s, at_most_s]
+                if command_s := at_most_s - longest_part_s(observed, possible, phase):
+                    value.extra[COMMAND_TIME] = command_s
             values.append(value)
         return values
 

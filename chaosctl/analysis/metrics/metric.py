@@ -180,12 +180,15 @@ def longest_duration(
     return value
 
 
-def longest_part_s(observed: Observed, intervals: list[Interval], phase: PhaseName) -> float:
-    """Return the longest part of any interval within a phase, or 0."""
+def longest_part_s(
+    observed: Observed, intervals: list[Interval], phase: PhaseName, *, is_upper_bound: bool = False
+) -> float:
+    """Return the longest part of any interval within a phase, or 0. An upper bound covers its `possible_spans`."""
     if phase == ALL:
         return max((interval.seconds for interval in intervals), default=0.0)
+    phase_spans = observed.phases.possible_spans(phase) if is_upper_bound else observed.phases.spans(phase)
     spans = []
-    for start_ns, end_ns in observed.phases.spans(phase):
+    for start_ns, end_ns in phase_spans:
         # The nodes keep working until the final reads, so a short grace period must not shorten a wait.
         is_last = phase != FAULTS and end_ns == observed.phases.end_ns
         spans.append((start_ns, END_OF_TIME if is_last else end_ns))

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.analysis.metrics.run_builder import FINAL_READ_MS, RunBuilder
+from tests.analysis.metrics.run_builder import FINAL_READ_MS, MS, RunBuilder
 from tests.analysis.metrics.stores import Store
 from tests.analysis.metrics.values import AtLeast, Between, claim, claims_by_phase
 
@@ -43,6 +43,14 @@ def test_rare_reads_do_not_prove_that_an_eventually_consistent_store_has_no_lag(
 def test_a_phase_gets_its_own_part_of_both_bounds():
     store = with_write().fault(900, 1300).read(1400, None).read(1490, 1).read(FINAL_READ_MS, 1, final=True)
     assert claims_by_phase(store, "convergence-time") == [Between(0.4, 0.5), 0, 0.3, Between(0.1, 0.2)]
+
+
+def test_a_fault_may_have_ended_as_soon_as_its_slow_command_was_launched():
+    store = with_write().fault(900, 2000, "command", keys={"start": ["cut"], "end": ["heal"]})
+    end = {"step": "end", "words": ["heal"], "launched_ns": 1100 * MS, "returned_ns": 2000 * MS}
+    store.read(1400, None).read(1490, 1).event(2000, "n1", "command_ran", role="runner", occurrence=0, **end)
+    *_, after = claims_by_phase(store, "convergence-time")
+    assert after == Between(0, 0.4)
 
 
 def test_only_acknowledged_writes_have_to_converge():

@@ -56,7 +56,15 @@ def test_the_bounds_of_a_failover_contain_its_true_time(seed, is_stopped):
     took_ms = random.uniform(200, 1500)
     low_s, high_s = failover(random.uniform(*START), took_ms, is_stopped=is_stopped).metric("failover-time").bounds
     assert low_s <= took_ms / 1000 <= high_s
-    assert high_s - low_s < (0.3 if is_stopped else 3.2)
+    assert high_s - low_s < 3.2
+    assert not is_stopped or took_ms / 1000 - low_s < 0.3
+
+
+def test_writes_that_an_isolated_primary_acknowledges_do_not_shorten_its_failover():
+    """`start` isolates it at 1.1 s, and kills it at 3.9 s."""
+    run = failover(3900, 500, is_stopped=True)
+    assert run.verdict(at_most("failover-time", 2)).verdict is Verdict.UNKNOWN
+    assert run.metric("failover-time").bounds[1] >= 3.3
 
 
 @pytest.mark.parametrize(("limit", "result"), [(0.5, "fail"), (2, "unknown"), (5, "pass")])
@@ -71,6 +79,15 @@ def test_the_bounds_of_a_recovery_contain_its_true_time(seed):
     random = Random(seed)
     ended_ms, took_ms = random.uniform(*END), random.uniform(0, 1500)
     low_s, high_s = GameDay().command(START, END).outage(4000, ended_ms + took_ms).metric("recovery-after-fault").bounds
+    assert low_s <= took_ms / 1000 <= high_s
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_the_bounds_of_the_downtime_after_faults_contain_its_true_time(seed):
+    random = Random(seed)
+    ended_ms, took_ms = random.uniform(*END), random.uniform(100, 1500)
+    run = GameDay().command(START, END).outage(4000, ended_ms + took_ms)
+    low_s, high_s = run.metric("downtime", phase="after").bounds
     assert low_s <= took_ms / 1000 <= high_s
 
 
