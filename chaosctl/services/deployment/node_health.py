@@ -4,7 +4,8 @@ A node is healthy if it *serves* each kind of operation, with a success or a val
 
     its response                                     is healthy while
     a declared refusal, or a status such as 421      another node serves that kind
-    any other error                                  exactly one node serves that kind, and `leader` shows the roles
+    any other error                                  exactly one node serves that kind, `leader` shows the roles, and
+                                                     all followers gave that status before the first fault
     none, or a refused connection                    never
 
 Nodes that served a kind side by side before the first fault are no followers, so they may not decline it later.
@@ -46,6 +47,7 @@ class NodeHealth:
         self._responses: defaultdict[Route, _Responses] = defaultdict(_Responses)
         self._since_ns = 0
         self._served_side_by_side: set[Route] = set()
+        self._follower_statuses: dict[str, set[int]] = {}  # By kind of operation, before the first fault.
 
     def saw_outcome(self, route: Route, sent_ns: int, outcome: Operation) -> None:
         if sent_ns < self._since_ns:
@@ -61,7 +63,8 @@ class NodeHealth:
         self._since_ns = now_ns
 
     def learn_roles(self) -> None:
-        """Note which nodes serve side by side. Call this when the cluster is healthy, before its first fault."""
+        """Note who serves side by side, and what followers say. Call this on a healthy cluster, before any fault."""
+        self._follower_statuses = {route.kind: self._statuses_of_errors(route.kind) for route in self._responses}
         served = [route for route, responses in self._responses.items() if responses.is_served]
         for routes in grouped(served, lambda route: route.kind).values():
             if len(routes) > 1:
@@ -83,8 +86,15 @@ class NodeHealth:
         if error == CANNOT_SERVE:
             return server_count == 0
         # Without a `leader` request, a follower looks like the broken one of two replicas.
-        is_answer_of_follower = self._knows_followers and outcome.status > 0 and server_count == 1
-        return not is_answer_of_follower
+        if not self._knows_followers or server_count != 1:
+            return True
+        follower_statuses = self._follower_statuses.get(route.kind) or self._statuses_of_errors(route.kind)
+        return follower_statuses != {outcome.status}
+
+    def _statuses_of_errors(self, kind: str) -> set[int]:
+        """Return the statuses with which nodes have last responded to a kind of operation without serving it."""
+        outcomes = [each.last for route, each in self._responses.items() if route.kind == kind and not each.is_served]
+        return {outcome.status for outcome in outcomes if outcome and outcome.status}
 
     def describe(self, route: Route) -> UnavailableOperation:
         """Return how a sick route has failed."""

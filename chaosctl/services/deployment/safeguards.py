@@ -204,10 +204,13 @@ class Guarded(NamedTuple):
         await self.safeguards.run(self.driver)
 
 
-def _sick_from_start(failures: Iterable[UnavailableOperation], timeout_ns: int) -> RunError:
+def _sick_from_start(failures: Collection[UnavailableOperation], timeout_ns: int) -> RunError:
     lines = [f"chaosctl injected no fault, because the cluster was not healthy within {timeout_ns / NS_PER_S:g} s:"]
     for node, failure in first_of_each(failures, lambda each: each.node).items():
         error = as_sentence(printable(failure.error, MAX_ERROR_CHARS))
         lines.append(f"  {node} did not serve {failure.kind}: {error}" if node else f"  {error}")
-    lines.append("Repair the cluster. If a healthy follower responds like this, name that response in `refused`.")
+    advice = "Repair the cluster."
+    if any(failure.status for failure in failures):
+        advice += " If a healthy follower responds like this, name that response in `refused`."
+    lines.append(advice)
     return RunError("\n".join(lines))

@@ -9,7 +9,8 @@ from chaosctl.services.deployment.node_health import NodeHealth
 RESPONSES = {
     "ok": {"type": "ok"},
     "conflict": {"type": "fail", "error": ["precondition-failed"], "refused": True},
-    "refusal": {"type": "fail", "error": [CANNOT_SERVE]},
+    "refusal": {"type": "fail", "error": [CANNOT_SERVE], "status": 421},
+    "400": {"type": "info", "error": ["crash"], "status": 400},
     "500": {"type": "info", "error": ["crash"], "status": 500},
     "timeout": {"type": "info", "error": ["net-timeout"]},
     "closed": {"type": "fail", "error": [CANNOT_SERVE], "no_connection": True},
@@ -35,6 +36,8 @@ def unproven(health: NodeHealth) -> str:
         ("ok ok refusal", ""),
         ("500 ok 500", ""),
         ("ok ok 500", "n3"),
+        ("ok refusal 500", "n3"),
+        ("ok 400 500", "n2 n3"),
         ("ok refusal timeout", "n3"),
         ("closed ok refusal", "n1"),
         ("refusal refusal refusal", "n1 n2 n3"),
@@ -50,6 +53,9 @@ def test_a_node_must_serve_or_leave_that_to_another(responses, sick):
     ("before", "after", "sick"),
     [
         ("ok refusal refusal", "refusal ok refusal", ""),
+        ("ok 400 400", "400 ok 400", ""),
+        ("ok 400 400", "500 ok 400", "n1"),
+        ("ok refusal refusal", "500 ok 500", "n1 n3"),
         ("ok ok ok", "refusal ok ok", "n1"),
         ("ok ok ok", "500 500 ok", "n1 n2"),
     ],
