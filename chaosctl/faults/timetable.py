@@ -79,14 +79,15 @@ class Timetable:
         self.stop(holder)
         self._holders.add(holder)
 
-    def release(self, stopper: Hashable) -> None:
-        """Undo `stop` and `hold`."""
+    def release(self, stopper: Hashable, begin_waiting: Callable[[], None]) -> None:
+        """Undo `stop` and `hold`. `begin_waiting` is for faults whose turn came before that of all due actions."""
         if stopper not in self._stoppers:
             return
         self._stoppers.remove(stopper)
         self._holders.discard(stopper)
         if not self._stoppers:
             self.shift_ns = self._control.now_ns() - self._stopped_at_ns
+        begin_waiting()
         self._run_due()
         self._set_timer()
 

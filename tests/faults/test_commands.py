@@ -147,3 +147,10 @@ def test_later_faults_wait_until_each_holder_has_released_the_schedule():
     run.at(4).schedule.release("first")
     run.at(6).schedule.release("second")
     assert run.at(30).history() == [(7, "applied"), (8, "healed")]
+
+
+def test_faults_with_the_same_time_begin_in_the_order_of_the_file_after_the_wait_for_health():
+    run = FakeRun(*(command(name, "started:1", at="1s", duration="2s") for name in ("first", "second", "third")))
+    run.schedule.require_admission()
+    run.at(3).schedule.admit()
+    assert [(row.name, row.time) for row in run.rows] == [(name, 3 * NS_PER_S) for name in ("first", "second", "third")]
