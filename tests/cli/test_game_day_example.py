@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from chaosctl.services.deployment.actions import host_of
 from tests.cli.commands import run_chaosctl
 
 ROOT = Path(__file__).parents[2]
@@ -30,6 +31,14 @@ def test_the_page_shows_a_valid_file_of_at_most_20_short_lines():
 def test_a_host_that_a_command_could_misread_is_rejected(host):
     Path("day.toml").write_text(GAME_DAY.replace("etcd2.example", host).replace("./partition.sh", "true"))
     assert "endpoints[1]: needs a host name" in run_chaosctl("validate day.toml", exit_code=2)
+
+
+@pytest.mark.parametrize(
+    ("url", "host"),
+    [("https://DB1.Example:2379/v3", "DB1.Example"), ("http://me:a@b@Db", "Db"), ("http://[FE80::1]:80", "FE80::1")],
+)
+def test_a_host_keeps_its_spelling_so_that_its_variable_is_masked(url, host):
+    assert host_of(url) == host
 
 
 @pytest.mark.parametrize("arguments", [["cut", "2380", "30s"], ["heal"], []])

@@ -50,7 +50,7 @@ class ServiceAdministrator:
 
     def fill(self, words: list[str], node: str) -> list[str]:
         hosts = {
-            replica: urlsplit(expand(endpoint)).hostname
+            replica: host_of(expand(endpoint))
             for name, replicas in self._system.replicas().items()
             for replica, endpoint in zip(replicas, self._system.services[name].endpoints or (), strict=False)
         }
@@ -149,3 +149,10 @@ class ServiceAdministrator:
             self._journal.event(MigrationFailed, node=node, why=error, is_rollback=name == UNDO_MIGRATION)
         else:
             self._journal.event(CommandFailed, node=node, why=as_sentence(f'Action "{name}" failed at {node}: {error}'))
+
+
+def host_of(url: str) -> str:
+    """Return a URL's host as it is written. `hostname` has lower case, in which a secret would not be masked."""
+    parts = urlsplit(url)
+    address = parts.netloc.rpartition("@")[2].removeprefix("[")
+    return address[: len(parts.hostname or "")]
