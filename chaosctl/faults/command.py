@@ -96,4 +96,10 @@ class Command(Fault):
 
     def clause(self, hit: Hit, names: Names) -> str:
         for_whom = f" for {names.of(hit.targets)}" if hit.targets else ""
-        return f'the command "{" ".join(self.start)}" {names.verb("runs", "ran")}{for_whom}'
+        return f"the command {self._quoted_start()} {names.verb('runs', 'ran')}{for_whom}"
+
+    def _quoted_start(self) -> str:
+        """Avoid words with placeholders, which nobody has run like that. The whole report has them filled in."""
+        if self.target is None or not any(node_placeholders(self.start)):
+            return f'"{" ".join(self.start)}"'
+        return f'of "{self.name}"' if self.name else f'"{self.start[0]} …"'

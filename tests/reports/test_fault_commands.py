@@ -71,3 +71,14 @@ def test_the_output_of_commands_is_reported_as_text(store):
     run = stored(store, GameDay().command(START, END, output="<b>[red]stopped\x1b[2J\nbye").outage(1100, 2000))
     assert r"<b>[red]stopped\x1b[2J" in whole_report(run)
     assert "&lt;b&gt;[red]stopped\\x1b[2J\nbye" in page.render(run)
+
+
+def test_a_command_is_told_by_its_name_and_never_with_placeholders(store):
+    run = stored(store, GameDay().command(START, END).outage(1100, 2000))
+    assert screen_of(run).strip.rows[0].label == "stop n1 (leader)"
+    assert "{name}" not in whole_report(run)
+
+
+def test_the_error_of_an_end_that_was_given_up_is_trouble(store):
+    screen = screen_of(stored(store, GameDay().command(START, END, failing=[END]).load()))
+    assert [label for label, text in screen.notes if "status 255" in text] == ["Trouble"]

@@ -157,6 +157,13 @@ def silent_since_ns(recording: Recording, term: LeaderTerm, time_ns: int) -> int
     return silent_ns
 
 
+def silent_nodes_at(recording: Recording, time_ns: int) -> set[str]:
+    """Return the nodes that had not responded to their last poll at this time."""
+    polls = node_events(recording, LEADER_SILENT, LEADER_CONFIRMED)
+    last_events = {row.node: row.event for row in polls if row.time <= time_ns}
+    return {node for node, event in last_events.items() if event == LEADER_SILENT}
+
+
 def polling_precision_ns(recording: Recording) -> int:
     """Return the maximum delay in observing the start of a term; 0 if the nodes reported it themselves."""
     return max(polling_delays_ns(recording).values(), default=0)

@@ -84,10 +84,10 @@ def answer_of(run: StoredRun, *, names_all_damage: bool = False) -> str:
         if step_control_of(run):  # Its result takes the room of the other clauses.
             others = [clause for clause in others if clause == _exit_clause(run)]
         further_damage = _further_damage_clause(run) if names_all_damage else ""
-        clauses = [failure, *origin_clauses(run), further_damage, *others]
+        clauses = [failure, *_origin_and_stop_clauses(run), further_damage, *others]
         if _main_unreadable(run):
-            clauses = [failure, as_clause(describe_first_error(run.recording)), further_damage, _exit_clause(run)]
-        clauses.insert(1, _stop_clause(run))
+            first_error = as_clause(describe_first_error(run.recording))
+            clauses = [failure, first_error, _stop_clause(run), further_damage, _exit_clause(run)]
     else:
         clauses = [data_clause(run), clients_clause(run)]
     return printable(" ".join(_sentence(run.recording, clause) for clause in clauses if clause))
@@ -102,6 +102,14 @@ def _clauses_of_failure(run: StoredRun) -> list[str]:
     if main_anomaly(run) or _first_failed(run, is_about_data=True):
         return [data_clause(run), _exit_clause(run) or clients_clause(run)]
     return [_exit_clause(run) or _first_failed(run, is_about_data=False), data_clause(run)]
+
+
+def _origin_and_stop_clauses(run: StoredRun) -> list[str]:
+    """Return where a failure first showed, unless it is the very failure to recover that has stopped the run."""
+    stop = early_stop(run.recording)
+    if stop and not stop.is_budget_spent and not _first_failed(run, is_about_data=True):
+        return [_stop_clause(run)]
+    return [*origin_clauses(run), _stop_clause(run)]
 
 
 def _stop_clause(run: StoredRun) -> str:

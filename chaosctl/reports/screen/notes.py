@@ -12,9 +12,12 @@ from collections.abc import Iterable, Iterator
 from operator import attrgetter
 
 from chaosctl.analysis.checks.evidence import count_text
+from chaosctl.analysis.facts.fault_commands import commands_by_occurrence
 from chaosctl.analysis.facts.member_changes import committed_changes
 from chaosctl.analysis.facts.phases import Phases
+from chaosctl.analysis.facts.steps import early_stop
 from chaosctl.analysis.findings.gravity import Gravity, gravity_of
+from chaosctl.analysis.findings.leftover_faults import leftover_faults
 from chaosctl.analysis.metrics.demand import demand_of
 from chaosctl.analysis.metrics.outages import outages_of
 from chaosctl.analysis.verdict.fault_effects import UNSEEN
@@ -128,6 +131,8 @@ def _notes_on_verdict(run: StoredRun, verdict: VerdictDocument) -> list[NoteLine
             label = DETAIL if run.experiment.expect.violates else "Why"  # The gate names such checks.
             notes += _labelled(label, [f'The file expects the verdict "{verdict.expected}".'])
         return notes
+    if leftover_faults(run.recording):  # The detail is the error of `end`, and the first line says what to do.
+        return _labelled("Trouble", [verdict.detail, *further_reasons])
     advice = join_sentences(verdict.detail, verdict.advice)
     # If we have tried the advice, it is either in the command "Decide", or it has not helped.
     has_command = any(command.label == "Decide" for command in commands_of(run))
@@ -168,12 +173,14 @@ def _adaptations(recording: Recording) -> Iterator[str]:
         has_end = period.row.fault.length() or period.row.fault.ends_at()
         if has_end and period.is_cut_short and not period.row.stall_ns:  # A task stalls for its whole time anyway.
             cut_short.append(period)
-    if cut_short and recording.complete:
+    if cut_short and recording.complete and not early_stop(recording):  # The answer tells of such a stop.
         yield f"{quoted_names(cut_short)} cut short at {info.load_end_ns / NS_PER_S:.4g} s, because the run was over"
 
 
 def _late_faults(recording: Recording) -> Iterator[str]:
     """Yield the timed faults that had to wait for their target, such as a leader, and so may miss the other faults."""
+    if recording.info.service.has_endpoints or commands_by_occurrence(recording):
+        return  # Its faults shift by the time of commands and of the waits for health, which says nothing of a target.
     for period in Phases.of(recording).faults:
         fault = period.row.fault
         if fault.at is None or fault.when or fault.after or fault.every or recording.info.setup.waits_for_recovery:

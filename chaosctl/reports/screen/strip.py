@@ -66,11 +66,12 @@ def has_many_faults(recording: Recording) -> bool:
 
 
 def _kind_and_target(recording: Recording, fault: FaultPeriod) -> str:
-    """Return "crash n1 (leader)", "pause n2 n3", or only the kind."""
+    """Return "crash n1 (leader)", "pause n2 n3", or only the kind. Only its name tells what a command does."""
     row = fault.row
+    kind = row.name if row.fault.runs_commands else _kind(fault)
     if row.groups or row.fault.selected_port() or not 0 < len(row.targets) < MAX_NODES_IN_LABEL:
-        return _kind(fault)
-    label = " ".join([_kind(fault), *row.targets])
+        return kind
+    label = " ".join([kind, *row.targets])
     role = roles_at(recording, row, fault.start_ns).get(row.targets[0]) if len(row.targets) == 1 else ""
     return f"{label} ({role})" if role and len(f"{label} ({role})") <= MAX_NAME_WIDTH else label
 

@@ -57,4 +57,7 @@ def _meaning_of_downtime(recording: Recording) -> str:
 def _cell(run: StoredRun, metric: str, phase: str) -> str:
     if phase != ALL and metric not in METRICS_BY_PHASE:
         return ""
-    return measured_text(run, metric, overall_value(run, metric, phase)) or NO_VALUE
+    measured = overall_value(run, metric, phase)
+    if metric not in METRICS_BY_PHASE and measured and measured.is_lower_bound and not measured.value:
+        return NO_VALUE  # "At least 0" says nothing.
+    return measured_text(run, metric, measured) or NO_VALUE

@@ -22,6 +22,7 @@ from chaosctl.analysis.facts.leadership import (
     known_until_ns,
     leader_changes,
     leader_sets_between,
+    silent_nodes_at,
     terms_of,
     view_changes,
 )
@@ -115,6 +116,7 @@ class LeaderAgreement(Check):
 def _describe_disagreement(recording: Recording, members: set[str], view: LeaderChange) -> str:
     """Return whom each member names, or only the nodes that are down, if all others agree."""
     unavailable = {each.node for outage in events_of(recording, NotRecovered) for each in outage.unserved}
+    unavailable |= silent_nodes_at(recording, recording.info.end_ns)
     absent = {node for node in members & unavailable if not view.leader_of(node)}
     named = {view.leader_of(node) for node in members - absent}
     if absent and len(named) == 1 and named <= members - absent:
@@ -156,8 +158,9 @@ def _view_evidence(recording: Recording, view: LeaderChange) -> Iterator[Evidenc
     for node, claim in view.claims.items():
         yield event_evidence(claim, f"recognized {view.leader_of(node)} as leader")
     answers = _last_poll_answers(recording)
+    silent = silent_nodes_at(recording, recording.info.end_ns)
     for node in sorted(answers.keys() - view.claims.keys() - nodes_down_at(recording, recording.info.end_ns)):
-        yield event_evidence(answers[node], "reported no leader")
+        yield event_evidence(answers[node], "stopped responding" if node in silent else "reported no leader")
 
 
 def _last_poll_answers(recording: Recording) -> dict[str, LeaderAnswer]:

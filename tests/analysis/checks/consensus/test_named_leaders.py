@@ -83,3 +83,8 @@ def test_a_node_that_stays_down_is_not_said_to_disagree():
     )
     result = agreement(f"{HEALTHY} @1500 n3 leader_answer values={{}}; {given_up}")
     assert (result.result, "n3" in result.why, "n2" in result.why) == ("fail", True, False)
+
+
+def test_a_node_that_responds_to_no_poll_is_not_said_to_disagree():
+    result = agreement(f"{HEALTHY} @1500 n3 leader_silent; n3 leader_answer values={{}};")
+    assert (result.result, "n3" in result.why, "n2" in result.why) == ("fail", True, False)
