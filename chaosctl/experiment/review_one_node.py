@@ -110,11 +110,11 @@ class OneNode:
         is_partition, is_on_links = "groups" in kind.model_fields, "match" in kind.model_fields
         keys = dict(table)
         if self._has_foreign_trigger(keys):
-            if kind.holds_one_task:
-                return None
             when = keys.pop("when")
             if not is_partition and not is_on_links:  # Without a target, it would have hit the node of its trigger.
                 keys.setdefault("target", when.get("node") or when.get("from") or self.node)
+            if not self._is_well_formed(keys):  # It can strike only at that step, as a stall does.
+                return None
         if is_partition:
             return self._partition(keys)
         if is_on_links:

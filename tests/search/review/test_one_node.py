@@ -69,6 +69,7 @@ def load(tables, fault):
         (SHOP, crash("stock", "1m"), {"target": ["n1"]}),
         (SHOP, crash({"random": "participant"}, "1m"), {"target": ["n1"]}),
         (SHOP, crash("stock", "1m") | {"when": {"message": "vote"}}, {"target": ["n1"], "when": None}),
+        (SHOP, {"kind": "stall", "duration": "1m", "when": {"failpoint": "transaction-manager.decision:pre"}}, None),
         (SHOP, crash("hub", "1m"), None),
         (SHOP, crash("coordinator", "1m"), None),
         (ALONE, crash("leader", "1m"), {"target": ["n1"]}),
