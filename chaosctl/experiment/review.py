@@ -9,6 +9,7 @@ Each design is merged into the rest of the file, and the ordinary loader validat
 are merged in the same way, so an error points to the line that the user wrote. `search/review/` runs the designs.
 """
 
+import math
 from collections.abc import Iterator, Mapping, Sequence
 from copy import deepcopy
 from dataclasses import dataclass, replace
@@ -82,6 +83,22 @@ class Design:
     """All thresholds, in the order of the file."""
     one_node_faults: Mapping[str, TomlTable | None]
     """If the design has one node, the `fault_keys` of each fault by its name."""
+
+    @property
+    def rate(self) -> float:
+        assert self.experiment.rate, "every design of a review has a rate"
+        return self.experiment.rate
+
+    @property
+    def regions(self) -> list[str]:
+        """The regions that have clients. Without regions, "" stands for all clients."""
+        return list(dict.fromkeys(self.experiment.workload.regions)) or [""]
+
+    @property
+    def downtime_limit_s(self) -> float:
+        """The lowest limit above 0 that the budget sets on downtime, or infinity."""
+        limits_s = [each.max for each in self.experiment.expect.thresholds if each.metric == "downtime"]
+        return min(filter(None, limits_s), default=math.inf)
 
     def fault_keys(self, fault: YearlyFault) -> TomlTable | None:
         """Return the table of a fault in this design's names, or None if the design lacks what the fault would hit."""
@@ -358,7 +375,7 @@ def _load_design(source: _Source, name: str, changes: TomlTable, all_data: Seque
         data["code_folder"] = with_faults.code_folder
     del data["faults"]
     budget = take_budget(data, with_faults.expect.thresholds)
-    return Design(name, data, _load_without_faults(data, source), operator_delay_s, budget, one_node_faults)
+    return Design(name, data, _load_without_faults(data, budget, source), operator_delay_s, budget, one_node_faults)
 
 
 def _has_outage_commands(experiment: PatternExperiment, catalogue: Catalogue) -> bool:
@@ -366,11 +383,14 @@ def _has_outage_commands(experiment: PatternExperiment, catalogue: Catalogue) ->
     return bool(pattern.outage_commands(experiment.system.placement(pattern).nodes_by_role))
 
 
-def _load_without_faults(data: TomlTable, source: _Source) -> Experiment:
+def _load_without_faults(data: TomlTable, budget: Sequence[Threshold], source: _Source) -> Experiment:
     """Load a valid design. It may have keys that need a fault, as a file does whose faults are yet to be drawn."""
     data = deepcopy(data) | {GENERATED: {"drawn_faults": True}}
+    data.get("expect", {}).pop("thresholds", None)  # One such as "during faults" is valid only beside the faults.
     experiment = load_tables(data, source.catalogue, Diagnostics(source.diagnostics.file))
-    return experiment.model_copy(update={GENERATED: GeneratedTable()})
+    thresholds = [each for each in budget if not (is_yearly(each) or is_about_normal_day(each))]
+    expect = experiment.expect.model_copy(update={"thresholds": thresholds})
+    return experiment.model_copy(update={GENERATED: GeneratedTable(), "expect": expect})
 
 
 def _check_design_keys(data: TomlTable, catalogue: Catalogue, diagnostics: Diagnostics) -> None:

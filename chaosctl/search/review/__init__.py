@@ -1,13 +1,8 @@
 """A design review: each design under each fault, at the fault's real duration, and what that costs in a year.
 
-    folder = create_folder(review, seeds, results_folder)
-    document = run_review(review, seeds, folder, dask=None, progress=lambda finished, total: None)
-    record_runs(document, folder)  # Only for pages that open each cell's run.
-
 Each seed of a cell is one job of the pool. `schedule.py` writes an experiment that waits for the design's real
 timers. `runs.py` chooses and simulates such experiments, `outcome.py` extends one run to the fault's real length,
 `rulings.py` judges that, and `cell.py` joins the seeds. `normal_day.py` runs without a fault.
-
 `year.py` sums the cells of a design, and `document.py` has the result.
 """
 

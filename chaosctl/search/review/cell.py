@@ -12,7 +12,7 @@ from chaosctl.search.review.document import DOWNTIME, Estimate, Harm, ReviewCell
 from chaosctl.search.review.outcome import Bounds, Outcome
 from chaosctl.search.review.rulings import Ruling, failed_checks, ruling_on
 from chaosctl.search.review.runs import run_of
-from chaosctl.search.review.schedule import Schedule, downtime_limit_s
+from chaosctl.search.review.schedule import Schedule
 from chaosctl.search.review.year import severity
 
 SEEDS_FOR_RANGE = 5
@@ -91,10 +91,9 @@ def empty_cell(schedule: Schedule, ruling: Ruling) -> ReviewCell:
 
 def _harm_of(name: str, outcome: Outcome) -> Harm:
     worst = outcome.harms[name]
-    regions = []
-    if name == DOWNTIME:
-        regions = [each for each in outcome.regions if outcome.downtime(Slice(region=each)).high >= worst.low]
-    if regions == outcome.regions:
+    all_regions = outcome.schedule.design.regions
+    regions = [each for each in all_regions if outcome.downtime(Slice(region=each)).high >= worst.low]
+    if name != DOWNTIME or regions == all_regions:
         regions = []
     grows = worst.high >= outcome.schedule.fault.duration_s
     return {"name": name, "seconds": _estimate_of(worst), "regions": regions, "grows": grows}
@@ -113,7 +112,7 @@ def _seeds_needed(outcome: Outcome) -> int:
     timeout_s = schedule.timers.longest_timeout_s
     if math.isinf(downtime.high) or not (downtime.low or schedule.timers.subject.pattern.leader_event):
         return 1
-    if downtime.high + timeout_s > downtime_limit_s(schedule.design) > downtime.low:
+    if downtime.high + timeout_s > schedule.design.downtime_limit_s > downtime.low:
         return SEEDS_FOR_TICK
     is_long = timeout_s > TIMEOUTS_IN_A_ROW * schedule.timeout_s
     has_ended_by_itself = downtime.low > schedule.timeout_s and not (schedule.command or outcome.stays_down)

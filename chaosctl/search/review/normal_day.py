@@ -1,7 +1,6 @@
 """What a design costs without a fault, from one short run at the full rate."""
 
 from copy import deepcopy
-from dataclasses import replace
 from typing import NamedTuple, Self
 
 from chaosctl.analysis.verdict.normal_day import judge_normal_day, write_latency
@@ -14,9 +13,8 @@ from chaosctl.runner.runtimes.event_loop import EventBudgetError
 from chaosctl.runner.search_runs import record_in_memory
 from chaosctl.runner.subjects.timers import Timers
 from chaosctl.search.review.document import DesignThreshold, WriteLatency
-from chaosctl.search.review.runs import MAX_EVENTS
-from chaosctl.search.review.schedule import BEFORE_S, rate_of, region_count, stages, time_text
-from chaosctl.search.seed_job import SeedJob, plan_of
+from chaosctl.search.review.runs import MAX_EVENTS, budgeted_plan
+from chaosctl.search.review.schedule import BEFORE_S, stages, time_text
 
 REQUESTS = 200
 """In each region. Half of them are writes in most workloads, and a 99th percentile needs a hundred."""
@@ -44,16 +42,15 @@ class NormalDay(NamedTuple):
 
 def measure_normal_day(job: NormalDayJob) -> NormalDay:
     """Simulate the design. Its load begins only when it has a leader, because a normal day has no first election."""
-    design, rate = job.design, rate_of(job.design)
+    design = job.design
     start_s = BEFORE_S + Timers(design.experiment).warm_up_s
-    end_s = start_s + REQUESTS * region_count(design) / rate
+    end_s = start_s + REQUESTS * len(design.regions) / design.rate
     data = deepcopy(design.data) | {"duration": time_text(end_s), "grace": "0s", "settle": "0s"}
     data.pop("expect", None)
     data[GENERATED] = {"drawn_faults": True}  # Some keys of the design may need a fault otherwise.
-    data["workload"]["stages"] = [{"duration": "0s", "rate": 0}, *stages([(start_s, end_s)], 0, rate)]
-    plan = replace(plan_of(SeedJob(dump_tables(data), job.seed)), max_events=MAX_EVENTS)
+    data["workload"]["stages"] = stages([(start_s, end_s)], 0, design.rate)
     try:
-        recording = record_in_memory(plan, messages_wanted=False)
+        recording = record_in_memory(budgeted_plan(dump_tables(data), job.seed, MAX_EVENTS), messages_wanted=False)
     except EventBudgetError:  # The cells wait for the same timers, and their notes name them.
         return NormalDay.unmeasured(job.budget)
 

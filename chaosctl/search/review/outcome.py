@@ -86,13 +86,8 @@ class Outcome:
 
     # Times.
 
-    @property
-    def regions(self) -> list[str]:
-        """The regions that have clients, or "" for all clients."""
-        return list(dict.fromkeys(self.schedule.design.experiment.workload.regions)) or [""]
-
     def _outages_of_regions(self) -> Iterator[OutageEstimate]:
-        for region in self.regions:
+        for region in self.schedule.design.regions:
             yield from outages_of(self.recording).counted_for_slice(Slice(region=region))
 
     @property
@@ -109,7 +104,7 @@ class Outcome:
         """Return the downtime of these clients in their worst region, unless they are selected by their place."""
         if clients.region or clients.side or clients.node:
             return self.downtime(clients)
-        by_region = [self.downtime(clients._replace(region=region)) for region in self.regions]
+        by_region = [self.downtime(clients._replace(region=region)) for region in self.schedule.design.regions]
         return Bounds(max(each.low for each in by_region), max(each.high for each in by_region))
 
     def downtime(self, clients: Slice) -> Bounds:
@@ -166,14 +161,14 @@ class Outcome:
         """Return for how many real requests one at this time stands."""
         weight = self.schedule.weight(time_ns / NS_PER_S)
         if time_ns in self.window and self.window.calls:
-            return weight + self._added_s * self.schedule.rate / len(self.window.calls)
+            return weight + self._added_s * self.schedule.design.rate / len(self.window.calls)
         return weight
 
     @property
     def bad_minutes(self) -> Bounds:
         """The failed requests, divided by those of a minute. Those before the fault may have waited for a leader."""
         calls = [call for call in workload_calls(self.recording) if call.ended_ns > self._start_ns]
-        failed_s = sum(self._weight(call.due_ns) for call in calls if not call.is_in_time) / self.schedule.rate
+        failed_s = sum(self._weight(call.due_ns) for call in calls if not call.is_in_time) / self.schedule.design.rate
         error_s = self._added_s * self.window.failing_share_error + self._recovery_doubt_s * self.window.failing_share
         return self._proven(max(0, failed_s - error_s) / S_PER_MINUTE, (failed_s + error_s) / S_PER_MINUTE)
 
@@ -185,5 +180,5 @@ class Outcome:
         low = max(losses.lost_count, math.floor(sum(weights) - error))
         if self.loses_all_data or losses.perhaps_count is None or (losses.unidentified and self.schedule.saves_work):
             return Bounds(low, math.inf)
-        perhaps = losses.perhaps_count * max(weights, default=self.schedule.rate / self.schedule.thin_rate)
+        perhaps = losses.perhaps_count * max(weights, default=self.schedule.design.rate / self.schedule.thin_rate)
         return self._proven(low, math.ceil(sum(weights) + losses.unidentified + error + perhaps))

@@ -45,8 +45,8 @@ def run_of(schedule: Schedule) -> tuple[Outcome | None, Ruling]:
 
 def _is_too_thin(outcome: Outcome) -> bool:
     """Return whether the full rate may resolve a doubt, because it narrows all bounds."""
-    is_thin = outcome.schedule.thin_rate < outcome.schedule.rate
-    return is_thin and outcome.is_conclusive and worst_ruling(rulings_of(outcome)).result == Verdict.UNKNOWN
+    is_unknown = worst_ruling(rulings_of(outcome)).result == Verdict.UNKNOWN
+    return is_unknown and outcome.schedule.is_thin and outcome.is_conclusive
 
 
 def _needs_whole_fault(outcome: Outcome) -> bool:
@@ -57,12 +57,12 @@ def _needs_whole_fault(outcome: Outcome) -> bool:
     return any(ruling.needs_whole_fault for ruling in rulings)
 
 
-def _plan(schedule: Schedule, max_events: int | None) -> Plan:
-    return replace(plan_of(SeedJob(schedule.experiment_toml(), schedule.seed)), max_events=max_events)
+def budgeted_plan(experiment_toml: str, seed: int, max_events: int | None) -> Plan:
+    return replace(plan_of(SeedJob(experiment_toml, seed)), max_events=max_events)
 
 
 def _simulate(schedule: Schedule, max_events: int | None) -> Outcome:
-    return Outcome(schedule, simulate_once(_plan(schedule, max_events)))
+    return Outcome(schedule, simulate_once(budgeted_plan(schedule.experiment_toml(), schedule.seed, max_events)))
 
 
 def _aimed(schedule: Schedule, max_events: int | None) -> Schedule:
@@ -70,7 +70,8 @@ def _aimed(schedule: Schedule, max_events: int | None) -> Schedule:
     keys = schedule.fault_keys
     if schedule.timers.subject.pattern.vulnerable_step is None or keys is None or "when" in keys:
         return schedule
-    plan = _plan(replace(schedule, is_full=False, at_most_s=schedule.timeout_s), max_events)
+    brief = replace(schedule, is_full=False, at_most_s=schedule.timeout_s)
+    plan = budgeted_plan(brief.experiment_toml(), schedule.seed, max_events)
     plan = replace(plan, experiment=plan.experiment.model_copy(update={"grace": 0, "settle": 0}))
     recording = record_in_memory(plan, messages_wanted=False)
     faults = Phases.of(recording).faults
@@ -100,7 +101,7 @@ def _over_budget(schedule: Schedule, other_times: list[Timer]) -> Ruling:
     operator = Timer(min(schedule.design.operator_delay_s or 0, schedule.fault.duration_s), "system.operator_delay")
     longest = max([*schedule.timers.all, operator, *other_times])
     periods = [each for each in schedule.timers.periods if each.seconds]
-    shortest = min([*periods, Timer(1 / schedule.rate, "workload.rate")])
+    shortest = min([*periods, Timer(1 / schedule.design.rate, "workload.rate")])
     why = (
         f"A run needs over {MAX_EVENTS:,} events, because {longest.key} is {duration_text(longest.seconds)}, "
         f"and {shortest.key} causes some every {duration_text(round(shortest.seconds, 6))}."

@@ -7,6 +7,7 @@ events it has a *thin* load, of which each request stands for several.
     load    #......###....##.........###.......##........###########.......
 """
 
+import math
 from copy import deepcopy
 from dataclasses import dataclass
 from functools import cached_property
@@ -20,7 +21,6 @@ from chaosctl.faults.fault import Fault
 from chaosctl.node.pattern import OutageCommand
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.subjects.timers import Timers
-from chaosctl.search.review.document import DOWNTIME
 from chaosctl.support.text import safe_name
 
 BEFORE_S, AFTER_S = 2, 3
@@ -50,7 +50,7 @@ class Schedule:
     """The `when` that aims the fault at a transaction."""
     command: OutageCommand | None = None
     """What the operator does after the design's `operator_delay`."""
-    at_most_s: float = float("inf")
+    at_most_s: float = math.inf
     """Ends the fault early, in a run that only looks ahead."""
 
     @property
@@ -87,31 +87,31 @@ class Schedule:
 
     @property
     def window_s(self) -> float:
-        return max(WINDOW_S, WINDOW_REQUESTS * region_count(self.design) / self.rate)
+        return max(WINDOW_S, WINDOW_REQUESTS * len(self.design.regions) / self.design.rate)
 
     @property
     def length_s(self) -> float:
         """How long the fault lasts. Its last requests may wait for the repair, so the window ends before them."""
         enough_s = self.operator_s + self.timers.reaction_s + self.window_s + self.timeout_s
-        return min(self.fault.duration_s, self.at_most_s, float("inf") if self.is_full else round(enough_s, 3))
+        return min(self.fault.duration_s, self.at_most_s, math.inf if self.is_full else round(enough_s, 3))
 
     @property
     def skipped_s(self) -> float:
         return self.fault.duration_s - self.length_s
 
-    @property
-    def rate(self) -> float:
-        return rate_of(self.design)
-
     @cached_property
     def thin_rate(self) -> float:
         if self.is_full or not self.may_thin or self.operator_s + self.timers.reaction_s < THIN_FROM_S:
-            return self.rate
-        return min(self.rate, max(region_count(self.design), REQUESTS_PER_LIMIT / downtime_limit_s(self.design)))
+            return self.design.rate
+        return min(self.design.rate, max(len(self.design.regions), REQUESTS_PER_LIMIT / self.design.downtime_limit_s))
 
     @property
     def saves_work(self) -> bool:
-        return self.skipped_s > 0 or self.thin_rate < self.rate
+        return self.skipped_s > 0 or self.is_thin
+
+    @property
+    def is_thin(self) -> bool:
+        return self.thin_rate < self.design.rate
 
     @cached_property
     def busy_spans(self) -> list[tuple[float, float]]:
@@ -134,7 +134,7 @@ class Schedule:
     def weight(self, time_s: float) -> float:
         """Return for how many requests of the full rate one request at this time stands."""
         is_busy = any(since_s <= time_s < until_s for since_s, until_s in self.busy_spans)
-        return 1 if is_busy else self.rate / self.thin_rate
+        return 1 if is_busy else self.design.rate / self.thin_rate
 
     def experiment_toml(self) -> str:
         data = deepcopy(self.design.data)
@@ -143,8 +143,8 @@ class Schedule:
         # A fault that waits for a trigger begins, and so ends, some requests later.
         data["duration"] = time_text(self.start_s + self.length_s + AFTER_S + self.window_s / 4)
         data["grace"] = time_text(self.timers.reaction_s + AFTER_S)
-        if self.thin_rate < self.rate:
-            data["workload"] |= {"rate": self.thin_rate, "stages": stages(self.busy_spans, self.thin_rate, self.rate)}
+        if self.is_thin:
+            data["workload"]["stages"] = stages(self.busy_spans, self.thin_rate, self.design.rate)
         if self.fault_keys is None:
             return dump_tables(without_fault(data, self.design))
 
@@ -164,30 +164,14 @@ class Schedule:
         elif self.skipped_s:
             whole = duration_text(self.fault.duration_s)
             sentences.append(f"This run has the first {self.length_s:.0f}s of the fault's {whole}, and skips the rest.")
-        if self.thin_rate < self.rate:
-            sentences.append(f"Between events, it sends {self.thin_rate:.3g} of the {self.rate:g} requests a second.")
+        if self.is_thin:
+            sentences.append(f"Between events, it sends only {self.thin_rate:.3g} requests a second.")
         return " ".join(sentences)
-
-
-def rate_of(design: Design) -> float:
-    assert design.experiment.rate, "every design of a review has a rate"
-    return design.experiment.rate
-
-
-def region_count(design: Design) -> int:
-    """Return how many regions have clients. A design without regions counts as one."""
-    return max(1, len(set(design.experiment.workload.regions)))
-
-
-def downtime_limit_s(design: Design) -> float:
-    """Return the lowest limit above 0 that the budget sets on downtime, or infinity."""
-    limits_s = [each.max for each in design.experiment.expect.thresholds if each.metric == DOWNTIME]
-    return min(filter(None, limits_s), default=float("inf"))
 
 
 def stages(busy_spans: list[tuple[float, float]], thin_rate: float, rate: float) -> list[TomlTable]:
     """Return `workload.stages` that jump to `rate` for each of the spans, and back to `thin_rate` after it."""
-    ramps = []
+    ramps = [(0.0, thin_rate)]
     now_s = 0.0
     for since_s, until_s in busy_spans:
         ramps += [(since_s - now_s, thin_rate), (0, rate), (until_s - since_s, rate), (0, thin_rate)]
