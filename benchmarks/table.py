@@ -24,6 +24,7 @@ SCRIPTS = (
     "linearizability",
     "long_histories",
     "play",
+    "reviews",
     "simulator",
     "proxy",
     # These come last: a simulation tunes the garbage collector of this process, which would change the times above.
@@ -48,6 +49,7 @@ SUMMARY = {
     "Known bugs of Raft, Paxos and their kin that `explore` finds, of 13": ("swarm", "slips found"),
     "Failover of the simulated Raft, beside that of real etcd": ("etcd", "the leader crashes: failover"),
     "Until `play` shows a move": ("play", "Until the data shows a move"),
+    "A design review of stores": ("reviews", "`compare review/store`"),
 }
 """What users ask for, each with its script and the beginning of its row."""
 
