@@ -52,6 +52,11 @@ class Outcome:
         until_ns = self._start_ns + to_ns(schedule.length_s - schedule.timeout_s)
         self.window = Window(run.recording, max(self._start_ns, until_ns - to_ns(schedule.window_s)), until_ns)
 
+    @cached_property
+    def is_untouched(self) -> bool:
+        """Whether the run has neither a fault nor a failed request, so that no outage hides between two requests."""
+        return self.schedule.fault_keys is None and all(call.is_in_time for call in workload_calls(self.recording))
+
     # Whether the window stands for the rest.
 
     @cached_property
@@ -108,6 +113,8 @@ class Outcome:
         return Bounds(max(each.low for each in by_region), max(each.high for each in by_region))
 
     def downtime(self, clients: Slice) -> Bounds:
+        if self.is_untouched:
+            return Bounds(0, 0)
         lows_s, highs_s = [0.0], []
         for outage in outages_of(self.recording).counted_for_slice(clients):
             low_s, high_s = outage.proven_s, math.inf if outage.is_open else outage.gap_s

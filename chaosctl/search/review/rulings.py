@@ -62,7 +62,10 @@ def ruling_on(judged: ThresholdResult, outcome: Outcome) -> Ruling:
     minimum, maximum = threshold_of(judged).allowed
     if value and (value.low > maximum or value.high < minimum):
         return Ruling(Verdict.FAIL, f"{name} is not met.")
-    if not outcome.schedule.saves_work or judged.result == Verdict.UNKNOWN:  # A run may know of further doubts.
+    if outcome.is_untouched and judged.metric == DOWNTIME:
+        return Ruling(Verdict.PASS)
+    is_whole = outcome.is_untouched or not outcome.schedule.saves_work
+    if is_whole or judged.result == Verdict.UNKNOWN:  # A run may know of further doubts.
         return Ruling(judged.result, f"{name}: {judged.claim}", judged.advice)
     if value is None or value.low < minimum or value.high > maximum:
         return Ruling(Verdict.UNKNOWN, f"Only the whole fault can decide {name}.", needs_whole_fault=True)

@@ -106,9 +106,9 @@ def test_it_is_down_for_as_long_as_its_node_and_gets_a_tick_for_a_follower(kind)
     one = ONE | {"workload": {"kind": kind, "rate": 10}}
     faults = {"leader": crash("leader", "30m"), "follower": crash("follower", "30m")}
 
-    [row] = review_of({"one": one}, faults, ["downtime < 5s"])["designs"]
+    [row] = review_of({"one": one}, faults, ["downtime < 50ms"])["designs"]  # Below the time between requests.
 
     leader, follower = row["cells"]
     assert (leader["verdict"], follower["verdict"]) == ("fail", "pass")
     assert harm_of(leader)["seconds"]["low"] == pytest.approx(1800, abs=2)
-    assert harm_of(follower)["seconds"]["low"] == follower["bad_minutes"]["high"] == 0
+    assert harm_of(follower)["seconds"]["high"] == follower["bad_minutes"]["high"] == 0
