@@ -3,6 +3,7 @@
 import math
 from collections.abc import Sequence
 from operator import attrgetter
+from statistics import fmean
 
 from chaosctl.analysis.metrics.outage_estimate import OutageEstimate
 from chaosctl.recording.calls import Call, workload_calls
@@ -11,6 +12,9 @@ from chaosctl.support.grouping import grouped
 
 SIGMAS = 3
 """How many standard deviations we allow for chance. They cover 99.7 % of all samples."""
+
+SLOWEST_GROWTH = 0.005
+"""A queue whose server is 0.5 % too slow. It needs over three minutes to delay a request by one second."""
 
 
 class Window:
@@ -54,6 +58,12 @@ class Window:
             half = len(calls) // 2
             rises_ns += [calls[index + half].latency_ns - calls[index].latency_ns for index in range(half)]
         return rises_ns
+
+    def may_hide_queue(self) -> bool:
+        """Return whether latencies vary by more than the slowest queue that we look for would raise them."""
+        rises_ns = self.latency_rises_ns()
+        half_ns = (self.until_ns - self.since_ns) / 2
+        return bool(rises_ns) and fmean(map(abs, rises_ns)) > SLOWEST_GROWTH * half_ns
 
     def is_filled_by(self, outage: OutageEstimate) -> bool:
         """Return whether requests of an outage failed in this time, and none of its clients' succeeded."""

@@ -20,18 +20,17 @@ from chaosctl.experiment.review_commit_order import first_service_of
 from chaosctl.experiment.values import toml_text
 from chaosctl.recording.files.folder import SCHEMA_VERSION, create_run_folder, write_text
 from chaosctl.recording.files.verdict_document import Verdict
-from chaosctl.runner.planning import load_plan
-from chaosctl.runner.run import run_in_simulation
 from chaosctl.runner.subjects.timers import Timers
 from chaosctl.search.pool import simulation_pool
 from chaosctl.search.pool.local import JobFailure, JobRunner
+from chaosctl.search.repeats.saved_files import record_files
 from chaosctl.search.review.cell import FilledCell, empty_cell, fill_cell, of_all_seeds, seeds_to_reach
 from chaosctl.search.review.document import ReviewCell, ReviewDocument, ReviewedDesign, ReviewedFault
 from chaosctl.search.review.normal_day import NormalDay, NormalDayJob, design_threshold, measure_normal_day
 from chaosctl.search.review.rulings import Ruling
 from chaosctl.search.review.schedule import Schedule
 from chaosctl.search.review.year import VERDICTS_FROM_BEST, is_harmless, two_faults_s, year_of
-from chaosctl.support.errors import ExitCode, RunError
+from chaosctl.support.errors import ExitCode
 from chaosctl.support.text import path_argument, safe_name
 
 
@@ -102,17 +101,8 @@ def record_runs(document: ReviewDocument, folder: Path, workers: int | None = No
     for design in document["designs"]:
         cells += [cell for cell in design["cells"] if cell["file"] and not cell["run"]]
     cells_by_job = {(folder / cell["file"], cell["seed"]): cell for cell in cells}
-    with closing(simulation_pool(_record_run, None, workers).run(cells_by_job)) as finished_jobs:
-        for job, run_folder in finished_jobs:
-            if isinstance(run_folder, JobFailure):
-                raise RunError(f"cannot repeat {job[0]}: {run_folder.reason}")
-            cells_by_job[job]["run"] = run_folder.relative_to(folder).as_posix()
-
-
-def _record_run(job: tuple[Path, int]) -> Path:
-    file, seed = job
-    plan = load_plan(file, seed=seed, overrides=(), simulate=True)
-    return run_in_simulation(plan, file.with_suffix("")).saved().folder
+    for job, run_folder in record_files(cells_by_job, workers).items():
+        cells_by_job[job]["run"] = run_folder.relative_to(folder).as_posix()
 
 
 def _work(job: Schedule | NormalDayJob) -> FilledCell | NormalDay:

@@ -7,6 +7,7 @@ from chaosctl.analysis.verdict.normal_day import judge_normal_day, write_latency
 from chaosctl.analysis.verdict.thresholds import without_result
 from chaosctl.experiment.model import GENERATED, Threshold
 from chaosctl.experiment.review import Design
+from chaosctl.experiment.stepped_load import stages
 from chaosctl.experiment.toml.dump import dump_tables
 from chaosctl.recording.files.verdict_document import ThresholdResult, Verdict
 from chaosctl.runner.runtimes.event_loop import EventBudgetError
@@ -14,7 +15,7 @@ from chaosctl.runner.search_runs import record_in_memory
 from chaosctl.runner.subjects.timers import Timers
 from chaosctl.search.review.document import DesignThreshold, WriteLatency
 from chaosctl.search.review.runs import MAX_EVENTS, budgeted_plan
-from chaosctl.search.review.schedule import BEFORE_S, stages, time_text
+from chaosctl.search.review.schedule import BEFORE_S, time_text
 
 REQUESTS = 200
 """In each region. Half of them are writes in most workloads, and a 99th percentile needs a hundred."""

@@ -22,12 +22,17 @@ from chaosctl.search.seed_job import SeedJob, plan_of
 MAX_EVENTS = 1_000_000
 """The budget of one run, which takes about a minute. It bounds only the wait, and `--full-length` lifts it."""
 
+NOISY_WINDOWS = 4
+"""Four times the rise, in four times as many requests, stands out eight times as far from noisy latencies."""
+
 
 def run_of(schedule: Schedule) -> tuple[Outcome | None, Ruling]:
     """Return the outcome of a seed and its ruling. There is no outcome if even a short run exceeds the budget."""
     max_events = None if schedule.is_full else MAX_EVENTS
     try:
         outcome = _with_operator(_aimed(schedule, max_events), max_events)
+        if outcome.schedule.skipped_s and outcome.is_conclusive and outcome.window.may_hide_queue():
+            outcome = _simulate(replace(outcome.schedule, windows=NOISY_WINDOWS, at_most_s=math.inf), max_events)
     except EventBudgetError:
         return None, _over_budget(schedule, [])
 

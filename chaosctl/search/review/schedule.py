@@ -15,6 +15,7 @@ from random import Random
 
 from chaosctl.experiment.load import load
 from chaosctl.experiment.review import Design, YearlyFault, without_fault
+from chaosctl.experiment.stepped_load import stages
 from chaosctl.experiment.toml.dump import dump_tables
 from chaosctl.experiment.values import TomlTable, duration_text
 from chaosctl.faults.fault import Fault
@@ -27,7 +28,7 @@ BEFORE_S, AFTER_S = 2, 3
 """The full rate lasts this long before and after each event: two default timeouts of clients, and one to recover."""
 
 WINDOW_S, WINDOW_REQUESTS = 8, 80
-"""The window has at least these seconds, and these requests in each region. They show a queue that grows by 2 %."""
+"""The window has at least these seconds, and these requests in each region. Their halves then tell 0 % from 25 %."""
 
 THIN_FROM_S = 8
 """If a design reacts faster, its run has the full rate throughout, because a thin load would hardly begin."""
@@ -46,6 +47,8 @@ class Schedule:
     is_full: bool = False
     """Whether the run has the whole fault, and the full rate throughout."""
     may_thin: bool = True
+    windows: int = 1
+    """How many times as long as usual the window is."""
     trigger: TomlTable | None = None
     """The `when` that aims the fault at a transaction."""
     command: OutageCommand | None = None
@@ -87,7 +90,7 @@ class Schedule:
 
     @property
     def window_s(self) -> float:
-        return max(WINDOW_S, WINDOW_REQUESTS * len(self.design.regions) / self.design.rate)
+        return self.windows * max(WINDOW_S, WINDOW_REQUESTS * len(self.design.regions) / self.design.rate)
 
     @property
     def length_s(self) -> float:
@@ -167,16 +170,6 @@ class Schedule:
         if self.is_thin:
             sentences.append(f"Between events, it sends only {self.thin_rate:.3g} requests a second.")
         return " ".join(sentences)
-
-
-def stages(busy_spans: list[tuple[float, float]], thin_rate: float, rate: float) -> list[TomlTable]:
-    """Return `workload.stages` that jump to `rate` for each of the spans, and back to `thin_rate` after it."""
-    ramps = [(0.0, thin_rate)]
-    now_s = 0.0
-    for since_s, until_s in busy_spans:
-        ramps += [(since_s - now_s, thin_rate), (0, rate), (until_s - since_s, rate), (0, thin_rate)]
-        now_s = until_s
-    return [{"duration": time_text(seconds), "rate": target} for seconds, target in ramps]
 
 
 def time_text(seconds: float) -> str:

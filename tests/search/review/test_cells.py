@@ -110,20 +110,22 @@ def test_limit_on_tries_runs_out():
 
 
 @pytest.mark.parametrize(
-    ("design", "fault"),
+    ("design", "fault", "max_events"),
     [
-        pytest.param(HOT | {"cpu": {"message": "1ms"}}, crash("leader", "1h"), id="cpu"),
-        pytest.param(HOT, {"kind": "loss", "probability": "5%", "duration": "1h"}, id="random-loss"),
+        pytest.param(HOT | {"cpu": {"message": "1ms"}}, crash("leader", "1h"), 20_000, id="cpu"),
+        pytest.param(HOT, {"kind": "loss", "probability": "5%", "duration": "1h"}, 20_000, id="random-loss"),
         pytest.param(
             # A worker needs 102 ms for a task, and without the other one, it gets a task every 100 ms.
             at_rate(10, {"system": {"pattern": "leader-workers", "nodes": 4, "options": {"task_time": "102ms"}}}),
             crash("n4", "1h"),
+            100_000,
             id="slow-queue",
+            marks=pytest.mark.conformance,
         ),
     ],
 )
-def test_fault_that_may_worsen_gets_no_tick_without_its_whole_length(design, fault, monkeypatch):
-    monkeypatch.setattr(runs, "MAX_EVENTS", 30_000)
+def test_fault_that_may_worsen_gets_no_tick_without_its_whole_length(design, fault, max_events, monkeypatch):
+    monkeypatch.setattr(runs, "MAX_EVENTS", max_events)
     document = review_of({"design": design}, {"fault": fault})
     [row] = document["designs"]
     [cell] = row["cells"]
@@ -141,6 +143,7 @@ def test_run_beyond_the_budget_names_its_longest_time_and_shortest_period(monkey
     assert "system.operator_delay is 4h" in cell["why"]
 
 
+@pytest.mark.conformance
 def test_other_metric_is_judged_on_the_whole_fault():
     """The first seconds of this fault have an availability below 90 %, and all of it one above."""
     design = at_rate(4, pair(failover="automatic", failure_timeout="8s", **CALM))
