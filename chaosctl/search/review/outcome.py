@@ -50,6 +50,8 @@ class Outcome:
         self.faults = Phases.of(run.recording).faults
         self._start_ns = self.faults[0].start_ns if self.faults else to_ns(schedule.start_s)
         until_ns = self._start_ns + to_ns(schedule.length_s - schedule.timeout_s)
+        # The real repair falls at another point of each timeout, so the recovery can differ by a whole one.
+        self._recovery_doubt_s = schedule.timers.longest_timeout_s if schedule.skipped_s else 0
         self.window = Window(run.recording, max(self._start_ns, until_ns - to_ns(schedule.window_s)), until_ns)
 
     @cached_property
@@ -80,11 +82,6 @@ class Outcome:
     @property
     def _added_s(self) -> float:
         return self.schedule.skipped_s if self.is_conclusive else 0
-
-    @property
-    def _recovery_doubt_s(self) -> float:
-        """The real repair falls at another point of each timeout, so the recovery can differ by a whole one."""
-        return self.schedule.timers.longest_timeout_s if self._added_s else 0
 
     def _proven(self, low: float, high: float) -> Bounds:
         return Bounds(low, high if self.is_conclusive and not self.gaps else math.inf)

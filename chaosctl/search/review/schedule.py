@@ -152,9 +152,7 @@ class Schedule:
             return dump_tables(without_fault(data, self.design))
 
         fault = self.fault_keys | {"at": time_text(self.start_s), "duration": duration_text(self.length_s)}
-        if self.trigger:
-            fault["when"] = self.trigger
-        data["faults"] = [fault]
+        data["faults"] = [fault | {"when": self.trigger} if self.trigger else fault]
         if self.command:
             command_s = self.start_s + self.operator_s
             data["faults"].append({"kind": "operator", **self.command._asdict(), "at": time_text(command_s)})
