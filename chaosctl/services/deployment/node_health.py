@@ -18,9 +18,10 @@ was sick from the start.
 from collections import defaultdict
 from collections.abc import Collection
 from dataclasses import dataclass
+from http import HTTPStatus
 
 from chaosctl.recording.event_types.runner import UnavailableOperation
-from chaosctl.recording.records import CANNOT_SERVE, NO_REPLY_ERRORS, Operation
+from chaosctl.recording.records import CANNOT_SERVE, Operation
 from chaosctl.runner.health import MIN_RESPONSES
 from chaosctl.runner.routes import Route
 from chaosctl.support.grouping import grouped
@@ -79,11 +80,10 @@ class NodeHealth:
         outcome = self._responses[route].last
         if outcome is None or _is_served(outcome):
             return False
-        error = outcome.error[0] if outcome.error else ""
-        if error in NO_REPLY_ERRORS or outcome.no_connection or route in self._served_side_by_side:
+        if not _is_response(outcome) or route in self._served_side_by_side:
             return True
         server_count = sum(each.is_served for other, each in self._responses.items() if other.kind == route.kind)
-        if error == CANNOT_SERVE:
+        if _is_refusal(outcome):
             return server_count == 0
         # Without a `leader` request, a follower looks like the broken one of two replicas.
         if not self._knows_followers or server_count != 1:
@@ -92,9 +92,12 @@ class NodeHealth:
         return follower_statuses != {outcome.status}
 
     def _statuses_of_errors(self, kind: str) -> set[int]:
-        """Return the statuses with which nodes have last responded to a kind of operation without serving it."""
+        """Return the statuses with which nodes have last responded to a kind of operation without serving it.
+
+        A response that `refused` names has the status 0.
+        """
         outcomes = [each.last for route, each in self._responses.items() if route.kind == kind and not each.is_served]
-        return {outcome.status for outcome in outcomes if outcome and outcome.status}
+        return {outcome.status for outcome in outcomes if outcome and _is_response(outcome)}
 
     def describe(self, route: Route) -> UnavailableOperation:
         """Return how a sick route has failed."""
@@ -112,3 +115,13 @@ class NodeHealth:
 
 def _is_served(outcome: Operation) -> bool:
     return outcome.is_result or outcome.is_unclear
+
+
+def _is_response(outcome: Operation) -> bool:
+    return outcome.status > 0 or _is_refusal(outcome)
+
+
+def _is_refusal(outcome: Operation) -> bool:
+    """A read that gets a server error has the error of a refusal too, because it has changed nothing either."""
+    is_unavailable = outcome.error[0] == CANNOT_SERVE if outcome.error else False
+    return is_unavailable and not outcome.no_connection and outcome.status < HTTPStatus.INTERNAL_SERVER_ERROR
