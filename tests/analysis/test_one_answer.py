@@ -20,7 +20,7 @@ from tests.analysis.checks.record_services import Service, Simulation
 from tests.analysis.checks.recording_builder import RecordingBuilder
 from tests.analysis.correct_systems import FINAL_READ_MS, KEYS, NODES, OPERATION_COUNT, History
 
-VALUES = (1, 2, "1", True, 1.5, [1, 2], {"a": [1]})
+VALUES = (1, 2, "1", True, 1.5, [1, 2], [1, None], None, {"a": [1]}, {"siblings": [1, 2]})
 """So few that clients write each of them again."""
 
 VERBS = {"register": ("read", "write", "cas", "delete"), "set": ("read", "add", "remove"), "counter": ("read", "add")}
@@ -90,9 +90,10 @@ def history(data_type: str, seed: int, *, is_keyed: bool, forgets: bool = False)
 
     for number in range(OPERATION_COUNT):
         verb, key = random.choice(verbs), random.choice(keys)
-        if forgets and verb == "delete":  # One that takes effect late would rightly explain an empty register.
-            continue
         value = store.argument(verb, key)
+        erases = verb == "delete" or (verb == "write" and value is None) or (verb == "cas" and value[1] is None)
+        if forgets and erases:  # One that takes effect late would rightly explain an empty register.
+            continue
         outcome = random.choices(["ok", "fail", "info"], [18, 1, 1])[0]
         takes_effect = outcome == "ok" or (outcome == "info" and random.random() < 0.5)
         if takes_effect and not store.update(verb, key, value):
@@ -221,3 +222,13 @@ def test_a_later_write_of_the_same_value_does_not_hide_a_stale_read():
 def test_a_stale_read_of_an_undeclared_set_does_not_pass():
     run = RecordingBuilder(workload="mine.py").then("add", value=1).then("read", result=[])
     assert run.check("set-no-stale-reads").result == "unknown"
+
+
+@pytest.mark.parametrize("empty", ["ok", "fail:empty"])
+def test_checks_and_metrics_agree_on_what_an_empty_queue_is(empty):
+    run = RecordingBuilder(workload="queue")
+    run.call("enqueue", 0, 10, value=1, result=1).call("enqueue", 20, 30, value=2, result=2)
+    run.call("dequeue", 40, 50, result=1).call("dequeue", FINAL_READ_MS, FINAL_READ_MS + 10, empty, final=True)
+
+    assert [run.check(name).result for name in ("total-queue", "durability")] == ["fail", "fail"]
+    assert measure(run.recording(), ["lost-writes"]).find("lost-writes").value == 1

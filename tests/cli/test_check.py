@@ -205,6 +205,7 @@ def test_operations_that_fit_no_model_get_a_suggestion(check, operation, message
         (["0 write 1", "1 read null = null"], [], FAIL),
         (["0 write 1", "1 read null = null", "1 read null = 1"], ["--null-is-unknown"], PASS),
         (["0 write 1", "1 read null = null"], ["--null-is-unknown"], UNKNOWN),
+        (["0 write [1,2]", "0 read null = [1,2]", "0 read null = [1,null]"], ["--no-keyed", "--null-is-unknown"], FAIL),
         (["0 write [1,2]", "0 read [1,null] = [1,2]"], [], PASS),
         (["0 write [1,2]", "0 read [2,null] = [2,5]"], ["--initial", '{"2": 5}'], PASS),
         (["0 write [1,2]", "0 read [1,null] = [1,5]"], ["--initial", '{"1": 5}'], FAIL),

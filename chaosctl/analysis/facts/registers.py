@@ -10,7 +10,7 @@ from typing import Any
 from chaosctl.analysis.facts.values import hashable
 from chaosctl.recording.event_types.storage import LogTruncated, Replaced, Sequenced, Superseded
 from chaosctl.recording.events import events_of
-from chaosctl.recording.recording import Recording
+from chaosctl.recording.recording import Recording, RunInfo
 
 KeyValue = tuple[str, Hashable]
 """Identifies a write in the events of the nodes: by the `stored_name` of its key, and its `hashable` value."""
@@ -68,11 +68,12 @@ def discarded_writes(recording: Recording) -> set[KeyValue]:
 # The form of values.
 
 
-def siblings_of(value: object) -> list[Any]:
-    """Return the values in a read's answer: one, several siblings, or none if the key was never written."""
-    if isinstance(value, dict) and isinstance(value.get("siblings"), list):
-        return list(value["siblings"])
-    return [] if value is None else [value]
+def siblings_of(info: RunInfo, answer: object) -> list[Any]:
+    """Return the values in a read's answer. There are several only if the store declares that it keeps siblings."""
+    match answer:
+        case {"siblings": [*values]} if info.contract.keeps_siblings:
+            return values
+    return [answer]
 
 
 def is_key_value_pair(value: object) -> bool:

@@ -130,17 +130,19 @@ class _Key:
         self._is_keyed = is_keyed
         self._changes = [call for call in calls if call.verb != "read" and call.outcome != "fail"]
         self._deletes = [call for call in self._changes if call.verb == "delete"]
-        self._delete_sent_index = min((call.invoked.index for call in self._deletes), default=END_OF_TIME)
+        # No read can tell a written null from a deleted key, so beside deletes, both are the tombstone.
+        erasures = [*self._deletes, *filter(self._writes_null, self._changes)] if self._deletes else []
+        self._delete_sent_index = min((call.invoked.index for call in erasures), default=END_OF_TIME)
         self._changed_index = min((call.last.index for call in self._proofs_of_change()), default=END_OF_TIME)
 
     def rows(self) -> Iterator[Operation]:
         for call in self._calls:
             if self._is_miss(call):
                 yield from self._rows_of_miss(call)
-            elif call.verb == "delete":
-                yield from _as_write(call, call, call.outcome, self._with_key(TOMBSTONE))
             elif call.verb == "cas" and self._deletes:
                 yield from self._rows_of_cas(call)
+            elif call.verb == "delete" or (self._deletes and self._writes_null(call)):
+                yield from _as_write(call, call, call.outcome, self._with_key(TOMBSTONE))
             else:
                 yield from call.rows
 
@@ -166,13 +168,24 @@ class _Key:
 
     def _rows_of_cas(self, cas: Call) -> Iterator[Operation]:
         """Yield a cas from null as a write. It may have found the tombstone too, so its condition proves nothing."""
-        match cas.invoked.value[1] if self._is_keyed else cas.invoked.value:
+        match self._argument(cas):
             case [None, new]:
                 write = next((call for call in self._changes if call.verb == "write"), self._deletes[0])
-                for row in _as_write(cas, cas, cas.outcome, self._with_key(new)):
+                for row in _as_write(cas, cas, cas.outcome, self._with_key(TOMBSTONE if new is None else new)):
                     yield replace(row, f=write.invoked.f)
+            case [old, None]:
+                yield from _as_write(cas, cas, cas.outcome, self._with_key([old, TOMBSTONE]))
             case _:
                 yield from cas.rows
+
+    def _writes_null(self, call: Call) -> bool:
+        match call.verb, self._argument(call):
+            case ("write", None) | ("cas", [_, None]):
+                return True
+        return False
+
+    def _argument(self, call: Call) -> object:
+        return call.invoked.value[1] if self._is_keyed else call.invoked.value
 
     def _with_key(self, value: object) -> object:
         return [self._calls[0].invoked.value[0], value] if self._is_keyed else value

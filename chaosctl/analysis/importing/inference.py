@@ -18,6 +18,7 @@ from chaosctl.analysis.checks.consistency.objects import arguments_look_keyed, f
 from chaosctl.analysis.checks.evidence import value_text
 from chaosctl.analysis.checks.linearizability.models import Model, MultiRegister, Mutex, OwnerAwareMutex
 from chaosctl.analysis.facts.micro_ops import MICRO_OP_LENGTH, READS
+from chaosctl.analysis.facts.registers import is_key_value_pair
 from chaosctl.analysis.facts.values import hashable
 from chaosctl.analysis.importing.data_types import DATA_TYPES, choose_data_type
 from chaosctl.analysis.importing.formats import TOO_DEEP_MESSAGE, ImportedHistory, is_too_deep
@@ -96,8 +97,8 @@ def prepare_history(path: Path, imported: ImportedHistory, options: HistoryOptio
     recording.info = info
 
     if options.null_is_unknown:
-        recording = _without_nulls(recording)
-    elif any(_is_null_read(call.completed) for call in calls if call.completed is not None):
+        recording = _without_nulls(recording, is_keyed=is_keyed)
+    elif any(_is_null_read(call.completed, is_keyed=is_keyed) for call in calls if call.completed is not None):
         assumptions.append("null means that no value was written (change with --null-is-unknown)")
     return PreparedHistory(recording, data_type, model, is_keyed, notes, assumptions, unwritten)
 
@@ -259,7 +260,7 @@ def _initial_value(history: _KeyHistory) -> object:
 # Reads of null.
 
 
-def _without_nulls(recording: Recording) -> Recording:
+def _without_nulls(recording: Recording, *, is_keyed: bool) -> Recording:
     """Return the recording without the claims that reads of null make, as Jepsen's checker Knossos does.
 
     A plain read of null gets the type "info", which means that its outcome is unknown. A transaction has other parts
@@ -270,7 +271,7 @@ def _without_nulls(recording: Recording) -> Recording:
         invoked, completed = call.invoked, call.completed
         if completed is None or completed.type != "ok":
             continue
-        if _is_null_read(completed):
+        if _is_null_read(completed, is_keyed=is_keyed):
             replacements[completed.index] = msgspec.structs.replace(completed, type="info")
         elif completed.f == "txn" and isinstance(completed.value, list):
             null_positions = {position for position, part in enumerate(completed.value) if _is_null_micro_read(part)}
@@ -280,12 +281,11 @@ def _without_nulls(recording: Recording) -> Recording:
     return replace(recording, operations=[replacements.get(row.index, row) for row in recording.operations])
 
 
-def _is_null_read(row: Operation) -> bool:
-    """Return whether a client read null, bare or as [key, null]."""
+def _is_null_read(row: Operation, *, is_keyed: bool) -> bool:
+    """Return whether a client read null, which is [key, null] if the history has keys."""
     if row.type != "ok" or row.f not in ("read", "get"):
         return False
-    is_pair = isinstance(row.value, list) and len(row.value) == 2
-    value = row.value[1] if is_pair else row.value
+    value = row.value[1] if is_keyed and is_key_value_pair(row.value) else row.value
     return value is None
 
 

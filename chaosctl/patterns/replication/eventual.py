@@ -662,9 +662,12 @@ class EventualOptions(Options, frozen=True):
     to another node, so it may wait this long for each node.
     """
 
+    def keeps_siblings(self) -> bool:
+        return self.conflict == "siblings"
+
     def why_writes_may_be_lost(self) -> dict[LossEvent, str]:
         """Return why a register loses writes, unless it keeps siblings."""
-        if self.conflict == "siblings":
+        if self.keeps_siblings():
             return {}
         if self.timestamps == "wall":
             return {"conflict": "Last-writer-wins keeps an older write if its node's clock is ahead."}

@@ -12,6 +12,13 @@ from chaosctl.recording.migration import OldFile, Step, Table
 _YEAR_S = 365.25 * 24 * 3600
 
 
+def _declare_siblings(run: Table, _source: OldFile) -> None:
+    """Only the pattern `eventual` has returned siblings, in one of its modes."""
+    info = run["declared"]
+    if info.get("options", {}).get("conflict") == "siblings":
+        info.setdefault("contract", {})["keeps_siblings"] = True
+
+
 def _review(review: Table, _source: OldFile) -> None:
     for design in review["designs"]:
         _add_missing(design, nodes=None, write_latency=None, thresholds=[], load={})
@@ -36,4 +43,4 @@ def _add_missing(table: Table, **values: object) -> None:
         table.setdefault(key, value)
 
 
-STEP: Step = {"review.json": _review}
+STEP: Step = {"run.json": _declare_siblings, "review.json": _review}

@@ -26,7 +26,9 @@ WALL_CLOCKS = 'duration = "2s"\nsystem.pattern = "eventual"\nsystem.options.time
             id="an indeterminate write may take effect late",
         ),
         pytest.param(Store().write(0, 1).write(20, 2, outcome="fail:x").read(40, 1), 0, id="the overwrite failed"),
-        pytest.param(Store().write(0, 1).write(20, 2).read(40, {"siblings": [1, 2]}), 0, id="an old sibling"),
+        pytest.param(
+            Store(keeps_siblings=True).write(0, 1).write(20, 2).read(40, {"siblings": [1, 2]}), 0, id="an old sibling"
+        ),
     ],
 )
 def test_a_read_is_stale_only_after_an_acknowledged_overwrite(store, stale_share):
@@ -34,7 +36,7 @@ def test_a_read_is_stale_only_after_an_acknowledged_overwrite(store, stale_share
 
 
 def test_siblings_are_counted_in_one_answer():
-    assert Store().write(0, 1).write(0, 2).read(40, {"siblings": [1, 2]}).value("siblings") == 2
+    assert Store(keeps_siblings=True).write(0, 1).write(0, 2).read(40, {"siblings": [1, 2]}).value("siblings") == 2
 
 
 def two_sides(winner_ms: int) -> Store:
@@ -70,7 +72,7 @@ def test_a_slow_write_does_not_hide_that_an_older_one_has_won():
 
 
 def test_siblings_lose_nothing():
-    store = Store().write(0, 1).write(0, 2).read(FINAL_READ_MS, {"siblings": [1, 2]}, final=True)
+    store = Store(keeps_siblings=True).write(0, 1).write(0, 2).read(FINAL_READ_MS, {"siblings": [1, 2]}, final=True)
     assert store.report_replacement(0, 1, seen=[]).report_replacement(0, 2, seen=[]).value("lost-writes") == 0
 
 
@@ -140,7 +142,15 @@ def test_a_stale_read_counts_for_the_side_of_its_node():
 
 
 def test_siblings_are_those_of_the_worst_read_under_load():
-    store = Store().fault(1000, 2000).write(0, 1).write(0, 2).write(0, 3).read(40, {"siblings": [1, 2]}).read(2500, 2)
+    store = (
+        Store(keeps_siblings=True)
+        .fault(1000, 2000)
+        .write(0, 1)
+        .write(0, 2)
+        .write(0, 3)
+        .read(40, {"siblings": [1, 2]})
+        .read(2500, 2)
+    )
     store.read(1500, {"siblings": []}).read(FINAL_READ_MS, {"siblings": [1, 2, 3]}, final=True)
     assert claims_by_phase(store, "siblings") == [2, 2, None, 1]
 

@@ -28,6 +28,7 @@ from chaosctl.analysis.checks.consistency.objects import has_keys
 from chaosctl.analysis.checks.evidence import call_text, count_text, operation_evidence
 from chaosctl.analysis.checks.linearizability.models import KeyValue, Model, Register
 from chaosctl.analysis.checks.needs import CompleteRun, Sent
+from chaosctl.analysis.facts.registers import siblings_of
 from chaosctl.analysis.facts.values import hashable
 from chaosctl.analysis.facts.visibility.accesses import object_calls
 from chaosctl.analysis.findings.advice import not_applicable, too_few_operations
@@ -344,8 +345,9 @@ class _SessionHistory:
             key, value = self._written_pair(call)
             versions = [self._versions[key, value]]
         else:
-            key, value = _split_key(call.result, keyed=self._keyed)
-            versions = [self._version_read(key, sibling) for sibling in _sibling_values(value)]
+            key, _ = _split_key(call.result, keyed=self._keyed)
+            shown = siblings_of(self._info, call.result[1] if self._keyed else call.result)
+            versions = [self._version_read(key, hashable(value)) for value in shown]
         return None if None in versions else Access(call, key, is_write, tuple(filter(None, versions)))
 
     def _version_read(self, key: Hashable, value: Hashable) -> Version | None:
@@ -366,13 +368,3 @@ def _split_key(value: object, *, keyed: bool) -> tuple[Hashable, Any]:
     """Return an operation's key and value in hashable form. Without keys, the key is None."""
     plain = hashable(value)
     return (plain[0], plain[1]) if keyed else (None, plain)
-
-
-def _sibling_values(value: Any) -> list[Any]:
-    """Return what a read showed: one value, or several siblings.
-
-    A store returns siblings as {"siblings": [1, 2]}. `hashable` has turned that dict into a frozenset of its items.
-    """
-    if isinstance(value, frozenset) and (siblings := dict(value).get("siblings")):
-        return list(siblings)
-    return [value]

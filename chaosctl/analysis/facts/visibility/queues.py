@@ -11,6 +11,7 @@ from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Hashable
 
+from chaosctl.analysis.facts.empty_queues import shows_empty_queue
 from chaosctl.analysis.facts.log_messages import polled_logs, sent_messages
 from chaosctl.analysis.facts.values import hashable, hashable_set
 from chaosctl.analysis.facts.visibility.accesses import (
@@ -39,8 +40,11 @@ def compare_queue(recording: Recording) -> Visibility:
     absent message, the oldest first, and the count of the others is a lower bound.
     """
     writes = [Write(call, ONLY_KEY, hashable(call.invoked.value)) for call in successful_calls(recording, "enqueue")]
-    answers = successful_calls(recording, "dequeue")
-    reads = [Read(call, ONLY_KEY, [] if call.result is None else [call.result]) for call in answers]
+    reads = []
+    for call in calls_of(recording, "dequeue"):
+        messages = [call.result] if call.outcome == "ok" and call.result is not None else []
+        if messages or shows_empty_queue(call, messages):
+            reads.append(Read(call, ONLY_KEY, messages))
     dequeues = _Dequeues(recording, reads)
     last_waiting = _mark_missed([read for read in reads if not read.values], writes, dequeues)
     date_effects(writes, reads)

@@ -10,7 +10,7 @@ from tests.analysis.checks.recording_builder import END_MS, RecordingBuilder
 
 def with_final_reads(**answers: tuple[str, object]) -> RecordingBuilder:
     """Write 1 and 2 to key 0, then add each node's final read, given as (outcome, value)."""
-    run = RecordingBuilder()
+    run = RecordingBuilder(keeps_siblings=True)
     for at_ms, value in ((100, 1), (200, 2)):
         run.call("write", at_ms, at_ms + 5, value=[0, value], result=[0, value])
     for node, (outcome, value) in answers.items():

@@ -23,7 +23,7 @@ def parse_sessions(text: str) -> RecordingBuilder:
 
     `A x=1` writes, `A x!1` writes without an answer, `A x? 1` reads, and `A x? 1+2` reads two siblings.
     """
-    run = RecordingBuilder()
+    run = RecordingBuilder(keeps_siblings=True)
     for clause in text.split("; "):
         match = re.fullmatch(r"(\w) (\w)([=?!]) ?(.+)", clause)
         assert match, clause

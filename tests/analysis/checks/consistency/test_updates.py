@@ -11,7 +11,7 @@ from tests.analysis.checks.recording_builder import END_MS, RecordingBuilder
 
 def run_with_updates(*operations, final=None, **builder_options):
     """Build consecutive operations (f, value, outcome) on key 0, and the final read of each node."""
-    run = RecordingBuilder(**builder_options)
+    run = RecordingBuilder(keeps_siblings=True, **builder_options)
     for f, value, outcome in operations:
         run.then(f, outcome, value=[0, value], result=[0, value])
     for node, value in (final or {}).items():
