@@ -27,6 +27,7 @@ FROZEN = {
     2: Frozen(results="b8ce4c3e5d79df7b", shapes="7553460ca287a5bb", shape_bytes=122_307),
     3: Frozen(results="58ea6fdea6b64b10", shapes="fc40432d42719d1a", shape_bytes=126_694),
     4: Frozen(results="a65fbffebe8ec0cd", shapes="823f502d1ada3381", shape_bytes=130_605),
+    5: Frozen(results="94a792a144c515cf", shapes="4fbe66d856178f44", shape_bytes=132_958),
 }
 
 HOW = 'See "Change a stored shape" in CONTRIBUTING.md.'
