@@ -22,6 +22,7 @@ jobs:
       - uses: actions/checkout@v5
       - run: make browser servers engine
       - run: make lint test
+      - run: .venv/bin/mypy --platform darwin
       - run: make test LEVEL=thorough
   newest-python:
     runs-on: ubuntu-latest

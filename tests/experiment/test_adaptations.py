@@ -83,7 +83,7 @@ def test_a_limit_on_latency_needs_a_timeout_that_can_measure_it(simulate, limit,
     assert simulate(text + line).verdict == verdict
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 @settings(max_examples=10)
 @given(
     pattern=st.sampled_from(["single", "eventual", "quorum-register"]),

@@ -120,6 +120,7 @@ def test_fault_splits_a_broadcast(simulate, setting, kind, when, commits):
 @pytest.mark.processes
 @pytest.mark.thorough
 @pytest.mark.parametrize(("kind", "case"), [("crash", 3), ("pause", 1), ("pause", 2)])
+@pytest.mark.rows(ci=1)
 def test_fault_splits_a_broadcast_on_processes(on_processes, kind, case):
     when, commits = COMMITS_BEFORE_FAULT[case]
     fault = {"kind": kind, "when": when, "duration": "300ms"}

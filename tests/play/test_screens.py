@@ -32,7 +32,7 @@ def solve(page, pattern):
     page.wait_for_text("#forecast", HINTS[pattern].verdict.upper())
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_a_solved_challenge_can_be_read_on_a_phone(browser):
     with playing("split-brain") as player:
         solve(Page(browser, player), "split-brain")

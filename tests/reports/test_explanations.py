@@ -94,6 +94,7 @@ def test_a_role_that_stops_every_node_is_pointed_out_and_the_advice_stops_one(si
 
 
 @pytest.mark.parametrize(("wipe_s", "causes"), [(2.5, ["partition", "crash"]), (0.001, ["partition"])])
+@pytest.mark.rows(ci=1)
 def test_a_wipe_that_erased_writes_is_a_cause_even_if_others_are_lost_without_it(proven, wipe_s, causes):
     run = proven(f"""
         seed = 1

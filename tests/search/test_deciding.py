@@ -71,5 +71,6 @@ def test_the_command_gives_a_verdict(file, changed_keys, exit_code):
     assert CliRunner().invoke(app, arguments).exit_code == exit_code
 
 
+@pytest.mark.conformance
 def test_there_is_no_command_if_none_would_decide():
     assert decide_arguments(file_with(rate=200, thresholds=["downtime < 1ms"])) is None

@@ -228,7 +228,7 @@ def test_it_stops_at_the_first_failure_and_leaves_a_file_that_repeats_it():
     assert load_file(failure["file"], catalogue()).seed is not None
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_it_finds_a_bug_of_a_manual_failover_and_tells_only_a_small_run():
     Path("pair.toml").write_text('system = { pattern = "primary-backup", broken = "ack-before-replication" }')
     result = chaosctl("explore pair.toml --seeds 1000 --limit 1 --workers 1")
@@ -330,6 +330,7 @@ def test_a_drawn_partition_need_not_meet_a_request_of_the_minority(is_drawn, ver
 @pytest.mark.thorough
 @pytest.mark.processes
 @pytest.mark.parametrize(("broken", "verdict"), [({}, "pass"), ({"system.broken": "ack-before-fsync"}, "fail")])
+@pytest.mark.rows(ci={"verdict": ["fail"]})
 def test_the_python_function_searches_a_pattern_as_the_command_does(broken, verdict):
     result = api.explore("single/crash", seeds=3, limit=1, first_seed=1, workers=1, overrides=broken)
     assert (result.verdict, bool(result), bool(result.failures)) == (verdict, verdict == "pass", verdict == "fail")

@@ -170,6 +170,7 @@ def test_a_job_that_raises_on_a_cluster_is_named(address):
     assert re.search(r"ValueError: no 1 \(\S*tests/search/pool/jobs\.py, line \d+\)", failure.reason)
 
 
+@pytest.mark.conformance
 def test_missing_scheduler_is_bad_input(monkeypatch):
     monkeypatch.setattr("chaosctl.search.pool.dask.CONNECT_TIMEOUT_S", 0.2)
     with pytest.raises(BadInput, match="cannot reach the scheduler"):

@@ -161,7 +161,7 @@ workload.script = [{ at = "100ms", node = "n1", f = "transfer", value = { from =
 """Each partition drops a response that would have kept the orchestrator from giving up."""
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_short_faults_in_a_row_become_one_long_fault():
     Path("in-a-row.toml").write_text(IN_A_ROW)
     document = json.loads(output_of("shrink in-a-row.toml --seed 1 --json"))

@@ -57,5 +57,6 @@ def test_udp_that_is_not_carried_stops_the_run_with_the_remedy(tmp_path, way, ov
         run(tmp_path, way, *overrides)
 
 
+@pytest.mark.conformance
 def test_udp_that_is_not_between_nodes_changes_nothing(tmp_path):
     assert run(tmp_path, "outside") == ("streams", [])
