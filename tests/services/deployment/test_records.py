@@ -82,13 +82,14 @@ def test_a_set_with_pages_loses_nothing(on_processes):
 
 
 @pytest.mark.conformance
-@pytest.mark.parametrize(("words", "result"), [("pages skips", "fail"), ("pages lags", "pass")])
-def test_a_plan_ends_before_its_faults_only_if_the_list_stays_wrong(on_processes, monkeypatch, words, result):
+@pytest.mark.parametrize(("words", "stays_wrong"), [("pages skips", True), ("pages lags", False)])
+def test_a_plan_ends_before_its_faults_only_if_the_list_stays_wrong(on_processes, monkeypatch, words, stays_wrong):
     monkeypatch.setattr(preflight, "READ_RETRY_S", 0.3)
     table = experiment(words, BY_OFFSET).partition("workload = ")[2]
     run = on_processes(f'name = "records"\nplan = "quick"\nrecovery_timeout = "6s"\nworkload = {table}')
-    assert run.finished.verdict.checks["list-matches-reads"].result == result
-    assert bool(run.finished.recording.faults) == (result == "pass")
+    # The service has no fsync, so the power cut may leave no record to compare, and the check unknown.
+    assert (run.finished.verdict.checks["list-matches-reads"].result == "fail") == stays_wrong
+    assert bool(run.finished.recording.faults) != stays_wrong
 
 
 @pytest.mark.conformance
