@@ -23,7 +23,9 @@ def test_the_screen_says_whether_a_planted_bug_needs_a_fault(on_processes, name)
     if finished.verdict.verdict != "fail":  # The machine was too busy.
         return
 
-    run = read_run(with_step_control(finished).folder)
+    controlled = with_step_control(finished)
+    assert not controlled.interrupted, "a signal, such as that of a time limit, has ended the control run"
+    run = read_run(controlled.folder)
     answer = answer_of(run)
     print(answer)  # pytest shows this if the test fails.
     assert ("No fault was needed" in answer) == (not bug.needs_restart)
