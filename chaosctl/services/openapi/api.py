@@ -106,7 +106,7 @@ class ApiOperation:
         found = {}
         for node in (*as_list(self._path_item.get("parameters")), *as_list(self._node.get("parameters"))):
             table = self._references.resolve(node)
-            name, place = as_text(table.get("name")), as_text(table.get("in"))
+            name, place = as_text(table.get("name")), as_text(table.get("in")).strip().lower()
             own_keywords = {key: value for key, value in table.items() if key != "required"}  # As in Swagger 2.
             schema = self._references.schema(table.get("schema", own_keywords))
             if place == "query" and schema.properties and table.get("style", "form") == "form":
@@ -119,6 +119,7 @@ class ApiOperation:
         return list(found.values())
 
     def parameters(self, place: str) -> list[Parameter]:
+        """Return those of a place in lower case, such as "query"."""
         return [parameter for parameter in self._parameters if parameter.place == place]
 
     @cached_property
@@ -130,7 +131,7 @@ class ApiOperation:
         """The best of the types that the body may have."""
         consumes = as_list(self._node.get("consumes", self._document.get("consumes")))
         offered = list(self._content) or list(filter(as_text, consumes))
-        if self.parameters("formData"):
+        if self.parameters("formdata"):
             return min((each for each in offered if "form" in each), key=_preference, default=FORM)
         return min(offered, key=_preference, default=JSON)
 
@@ -140,7 +141,7 @@ class ApiOperation:
 
     @cached_property
     def body(self) -> Schema:
-        if fields := self.parameters("formData"):
+        if fields := self.parameters("formdata"):
             properties = {field.name: field.schema.keywords for field in fields}
             required = [field.name for field in fields if field.is_required]
             return self._references.schema({"properties": properties, "required": required})

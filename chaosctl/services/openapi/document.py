@@ -73,6 +73,8 @@ def _read_text(file: Path) -> str:
 
 def _parse(text: str, file: Path) -> object:
     start = text.lstrip()[:1]
+    if not start:
+        raise BadInput.in_file(file, "is empty.")
     if start == "<":
         raise BadInput.in_file(file, "is a web page. Save the JSON or YAML that the page shows, such as /openapi.json.")
     try:
@@ -81,13 +83,40 @@ def _parse(text: str, file: Path) -> object:
         _check_yaml_limits(text, file)
         return yaml.load(text, _Loader)  # noqa: S506  # It is a safe loader.
     except json.JSONDecodeError as error:
-        raise BadInput([Diagnostic(str(file), error.lineno, error.colno, "", f"invalid JSON: {error.msg}.")]) from None
+        problem = f"invalid JSON: {error.msg}.{_json_advice(error)}"
+        raise BadInput([Diagnostic(str(file), error.lineno, error.colno, "", problem)]) from None
     except yaml.MarkedYAMLError as error:
         mark = error.problem_mark
         line, column = (mark.line + 1, mark.column + 1) if mark else (0, 0)
-        raise BadInput([Diagnostic(str(file), line, column, "", f"invalid YAML: {error.problem}.")]) from None
+        problem = f"invalid YAML: {error.problem}.{_yaml_advice(text, line)}"
+        raise BadInput([Diagnostic(str(file), line, column, "", problem)]) from None
     except (yaml.YAMLError, LookupError, AttributeError) as error:  # PyYAML raises the last two for `!!bool x`.
         raise BadInput.in_file(file, f"invalid YAML: {error}") from None
+
+
+def _json_advice(error: json.JSONDecodeError) -> str:
+    """Return the cause of an error with a leading space, or "" if the parser's own words must do."""
+    before, after = error.doc[: error.pos].rstrip(), error.doc[error.pos :]
+    if after.startswith(("//", "/*", "#")):
+        return " JSON has no comments, so remove this one."
+    if before.endswith(",") and after.startswith(("}", "]")):
+        return f" Remove the comma before this {after[0]}."
+    return ""
+
+
+def _yaml_advice(text: str, line: int) -> str:
+    """Return the cause of an error at a line with a leading space, or "" if the parser's own words must do."""
+    lines = text.split("\n")[:line]
+    if text.lstrip().startswith(("//", "/*")):
+        return " Remove the comment at the start of the file, which is neither JSON nor YAML."
+    if lines and lines[-1].startswith("```"):
+        return " Keep only what is between the lines with ```, which are Markdown."
+    if lines and lines[-1].lstrip(" ").startswith("\t"):
+        return " Indent with spaces, because YAML allows no tab there."
+    for number, content in enumerate(lines, 1):  # The parser takes it for text, and fails only at a later line.
+        if re.match(r"[^:]*:\xa0| *-?\xa0", content):
+            return f" Line {number} has a no-break space (U+00A0). Replace it with a plain space."
+    return ""
 
 
 def _check_yaml_limits(text: str, file: Path) -> None:

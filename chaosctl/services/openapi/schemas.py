@@ -139,6 +139,8 @@ class Schema:
     def limit(self, keyword: str, default: float) -> float:
         """Return a bound such as `maxLength`. One that no 64-bit integer reaches counts as absent."""
         value = self.keywords.get(keyword)
+        if isinstance(value, str) and re.fullmatch(r"-?[0-9]+(\.[0-9]+)?", value):  # It was written in quotes.
+            value = float(value)
         if isinstance(value, int | float) and not isinstance(value, bool) and abs(value) < 2**63:
             return value
         return default

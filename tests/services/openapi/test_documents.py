@@ -34,6 +34,19 @@ def test_a_document_may_be_saved_as_on_windows(dump, encoding):
     assert read(dump(notes()).replace("\n", "\r\n").encode(encoding)) == notes()
 
 
+def test_a_bound_may_be_in_quotes():
+    body = record(["text", "stars"], text=TEXT, stars={"type": "integer", "minimum": "7", "maximum": "7.0"})
+    assert write_for(notes(body)).operations["create"]["body"]["stars"] == 7
+
+
+@pytest.mark.parametrize("place", ["query", "Query", "query "])
+def test_the_place_of_a_parameter_may_be_spelled_loosely(place):
+    document = notes()
+    tenant = {"name": "tenant", "in": place, "required": True, "schema": TEXT | {"enum": ["a"]}}
+    document["paths"]["/notes"]["post"]["parameters"].append(tenant)
+    assert write_for(document).operations["create"]["post"] == "/notes?tenant=a"
+
+
 def test_plain_values_are_those_of_yaml_1_2():
     document = read("openapi: 3.0.0\nx: [no, 2030-01-01, 12:30, =, 007, 1.5, true, null]")
     assert document["x"] == ["no", "2030-01-01", "12:30", "=", "007", 1.5, True, None]
@@ -51,7 +64,14 @@ def test_plain_values_are_those_of_yaml_1_2():
         pytest.param(lambda: "a: 1\nb: c: d", "document:2:5: invalid YAML", id="YAML"),
         pytest.param(lambda: "a: !!python/name:os.system", "invalid YAML", id="tag"),
         pytest.param(lambda: "<!DOCTYPE html>", "web page", id="HTML"),
-        pytest.param(lambda: "", "no OpenAPI document", id="empty"),
+        pytest.param(lambda: "a: 1", "no OpenAPI document", id="other data"),
+        pytest.param(lambda: "\n", "is empty", id="empty"),
+        pytest.param(lambda: '{"a": 1,\n}', "comma", id="trailing comma"),
+        pytest.param(lambda: '{\n// b\n"a": 1}', "comment", id="comment in JSON"),
+        pytest.param(lambda: '// b\n{\n"a": 1}', "comment", id="comment before JSON"),
+        pytest.param(lambda: "```yaml\na: 1\n```", "Markdown", id="fence"),
+        pytest.param(lambda: "a:\n\tb: 1", "no tab", id="tab"),
+        pytest.param(lambda: "a:\xa01\nb: 2", "Line 1 has a no-break space", id="no-break space"),
     ],
 )
 def test_a_bad_file_is_rejected_with_its_cause(content, cause):
