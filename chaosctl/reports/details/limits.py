@@ -196,8 +196,7 @@ def _untested_data(recording: Recording) -> Iterator[str]:
         yield f"durability: {as_clause(why[0].lower() + why[1:])}"
     if unjudged := unjudged_records(recording):
         yield f"{count_text(len(unjudged), 'record')}: an update may have reached the next record with its ID"
-    if _has_unused_etag(recording):
-        yield "lost updates: reads return an ETag, but `update` sends no {version}"
+    yield from untested_lost_updates(recording)
     has_unchecked_requests = events_of(recording, ScenarioLearned) or final_reading(recording) is None
     if recording.info.data_type == "application" and has_unchecked_requests and not has_ended_trial(recording):
         yield "lost or duplicate work: `chaosctl explore` looks for it"
@@ -206,9 +205,11 @@ def _untested_data(recording: Recording) -> Iterator[str]:
         yield f"{', '.join(sorted(operations))}: the program does not support that"
 
 
-def _has_unused_etag(recording: Recording) -> bool:
+def untested_lost_updates(recording: Recording) -> Iterator[str]:
+    """Yield a limit if the service offers a version of its records, which the file leaves unused."""
     is_sent = "update" in recording.info.workload_options.get("versioned", ())
-    return bool(node_events(recording, ETAG_SEEN) and successful_calls(recording, "update")) and not is_sent
+    if node_events(recording, ETAG_SEEN) and successful_calls(recording, "update") and not is_sent:
+        yield "lost updates: reads return an ETag, but `update` sends no {version}"
 
 
 def _untested_draining(recording: Recording) -> Iterator[str]:

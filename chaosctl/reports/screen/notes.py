@@ -42,6 +42,7 @@ from chaosctl.reports.details.limits import (
     not_tried,
     quoted_names,
     untested,
+    untested_lost_updates,
     untested_notes,
 )
 from chaosctl.reports.details.rejections import rejections_note, undeclared_status_hints
@@ -81,7 +82,7 @@ def notes_of(run: StoredRun) -> list[NoteLine]:
         *_labelled("Advice", [advice_on_fields(verdict)]),
         *why_notes(run),
         *_notes_on_verdict(run, verdict),
-        *_labelled("Untested", gaps_of_quick_plan(recording) if verdict.verdict is Verdict.PASS else []),
+        *_labelled("Untested", _first_limits(recording) if verdict.verdict is Verdict.PASS else []),
         *_labelled("Compared", [compared_fields(recording, verdict)]),
         *_labelled("Trouble", troubles_of(run, verdict)),
         *_labelled("Members", _member_changes(recording)),
@@ -230,6 +231,11 @@ def _untested_notes(run: StoredRun, verdict: VerdictDocument) -> list[NoteLine]:
     hidden_loss = "lost writes: later writes could hide them" if may_hide_loss(run) else ""
     limits = [hidden_loss, *untested(recording), _one_line_of(names)]
     return _labelled("Untested", limits) + _labelled(DETAIL, circumstances(recording))
+
+
+def _first_limits(recording: Recording) -> list[str]:
+    """Return the limits of a pass that the first screen must show. `notes_of` drops their later repeats."""
+    return [*untested_lost_updates(recording), *gaps_of_quick_plan(recording)]
 
 
 def gaps_of_quick_plan(recording: Recording) -> Iterator[str]:
