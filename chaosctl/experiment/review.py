@@ -13,6 +13,7 @@ import math
 from collections.abc import Iterator, Mapping, Sequence
 from copy import deepcopy
 from dataclasses import dataclass, replace
+from itertools import combinations
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -66,6 +67,12 @@ class YearlyFault:
     duration_s: float
     keys: TomlTable
     """The table of the fault, without `per_year` and `duration`."""
+
+
+def two_faults_s(faults: Sequence[YearlyFault]) -> float:
+    """Return for how long two different faults overlap in a year, if they come independently."""
+    faulty_s = [fault.per_year * fault.duration_s for fault in faults]
+    return sum(first_s * second_s for first_s, second_s in combinations(faulty_s, 2)) / YEAR_S
 
 
 @dataclass(frozen=True)

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 
-from chaosctl.experiment.values import TomlTable, duration_text
+from chaosctl.experiment.values import TomlTable, time_text
 
 
 def stages(busy_spans: Iterable[tuple[float, float]], low_rate: float, rate: float) -> list[TomlTable]:
@@ -12,4 +12,4 @@ def stages(busy_spans: Iterable[tuple[float, float]], low_rate: float, rate: flo
     for since_s, until_s in busy_spans:
         ramps += [(since_s - now_s, low_rate), (0, rate), (until_s - since_s, rate), (0, low_rate)]
         now_s = until_s
-    return [{"duration": duration_text(round(seconds, 3)), "rate": target} for seconds, target in ramps]
+    return [{"duration": time_text(seconds), "rate": target} for seconds, target in ramps]

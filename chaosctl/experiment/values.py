@@ -90,6 +90,11 @@ def _duration_advice(value: object) -> str:
     return " Write one number and one unit: ns, us, ms, s, m or h." if re.match(r"[0-9]", text) else ""
 
 
+def time_text(seconds: float) -> str:
+    """Return a computed time as a duration, rounded to milliseconds."""
+    return duration_text(round(seconds, 3))
+
+
 def duration_text(seconds: float) -> str:
     """Return a short string with a unit that reads back as exactly these seconds.
 

@@ -9,14 +9,17 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Sequence
 from itertools import chain
 from operator import itemgetter
+from typing import TypeVar
 
 Span = tuple[int, int]
 """Start and end in nanoseconds of the run. The end is not included."""
 
+TimeT = TypeVar("TimeT", int, float)
 
-def merge_spans(spans: Iterable[Span]) -> list[Span]:
+
+def merge_spans(spans: Iterable[tuple[TimeT, TimeT]]) -> list[tuple[TimeT, TimeT]]:
     """Return the spans in order, with those that overlap or touch joined."""
-    merged: list[Span] = []
+    merged: list[tuple[TimeT, TimeT]] = []
     for start_ns, end_ns in sorted(spans):
         if merged:
             previous_start_ns, previous_end_ns = merged[-1]

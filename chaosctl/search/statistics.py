@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import lru_cache
 from itertools import combinations
 from statistics import NormalDist, median
+from typing import NamedTuple
 
 from chaosctl.node.seeds import random_stream
 
@@ -35,6 +36,13 @@ RESAMPLES = 400
 
 BISECTION_STEPS = 30
 """Enough for nine digits of a rate."""
+
+
+class Bounds(NamedTuple):
+    """The least and the most that a value may be. `high` is infinite for a lower bound."""
+
+    low: float
+    high: float
 
 
 def is_significantly_higher(sample: Sample, reference: Sample, alpha: float) -> bool:

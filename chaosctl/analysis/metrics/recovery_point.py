@@ -27,6 +27,7 @@ from chaosctl.analysis.facts.visibility.lag import settle_time_ns
 from chaosctl.analysis.metrics.consistency import lost_writes
 from chaosctl.analysis.metrics.metric import Metric, Observed
 from chaosctl.analysis.metrics.needs import WRITES, AnyOf
+from chaosctl.experiment.values import TomlTable
 from chaosctl.recording.files.measurements import MeasuredValue
 from chaosctl.recording.recording import Recording
 from chaosctl.recording.spans import Span
@@ -125,6 +126,27 @@ def recovery_point_of(recording: Recording, skipped: SkippedTime | None = None) 
         high_s=high_s if visibility.has_upper_bound else math.inf,
         is_all_data=any(point.is_all_data for point in points),
     )
+
+
+def may_have_been_idle(recording: Recording) -> bool:
+    """Return whether no write is lost, although a fault would have lost one that came just before it."""
+    point = recovery_point_of(recording)
+    return point is not None and not point.low_s and any(_risky_faults_ns(recording))
+
+
+def aim_at_write(recording: Recording, before_s: float) -> tuple[float, TomlTable] | None:
+    """Return the `at` and the `when` of a fault that hits as the last write before this time is acknowledged.
+
+    It is a write of the clients that are nearest to their node, because a partition could cut off a longer response.
+    """
+    calls = [write.call for write in visibility_of(recording).writes]
+    calls = [call for call in calls if call.outcome == "ok" and call.ended_ns < to_ns(before_s)]
+    if not calls:
+        return None
+    fastest = min(calls, key=attrgetter("latency_ns"))
+    nearest = [call for call in calls if (call.home, call.region) == (fastest.home, fastest.region)]
+    last = max(nearest, key=attrgetter("sent_ns"))
+    return last.sent_ns / NS_PER_S, {"message": f"{last.invoked.f}_ok"}
 
 
 class _WriteHistory:

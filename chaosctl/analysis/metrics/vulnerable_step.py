@@ -29,6 +29,7 @@ from chaosctl.recording.events import events_of, node_events
 from chaosctl.recording.files.verdict_document import Reason
 from chaosctl.recording.recording import Recording
 from chaosctl.support.text import plural
+from chaosctl.support.units import NS_PER_S
 
 CAUGHT_NONE = "caught no transaction halfway"
 
@@ -126,6 +127,13 @@ def trigger_for(row: FaultRow, recording: Recording) -> TomlTable | None:
     if at_step and not row.cuts and (coordinators | participants).intersection(row.targets):
         return {"event": step.event}
     return None
+
+
+def last_firing_s(trigger: TomlTable, recording: Recording, before_s: float) -> float | None:
+    """Return when a trigger from `trigger_for` would last have fired before this time, or None if never."""
+    events = node_events(recording, str(trigger["event"]))
+    times_s = [event.time / NS_PER_S for event in events if trigger.get("node", event.node) == event.node]
+    return max((time_s for time_s in times_s if time_s < before_s), default=None)
 
 
 def _count_lost_peers(row: FaultRow, node: str, peers: set[str], step: VulnerableStep) -> int:

@@ -2,6 +2,7 @@
 
 import math
 from collections.abc import Sequence
+from itertools import pairwise
 from operator import attrgetter
 from statistics import fmean
 
@@ -49,6 +50,13 @@ class Window:
         early, late = _failing_share(self.calls[:half]), _failing_share(self.calls[half:])
         mean = (early + late) / 2
         return abs(early - late) <= SIGMAS * math.sqrt(2 * mean * (1 - mean) / half)
+
+    def keeps_failing_in_part(self) -> bool:
+        """Return whether failures go on among successes, unlike those of an outage that ends in this time."""
+        for calls in grouped(self.calls[len(self.calls) // 2 :], attrgetter("region")).values():
+            if any(earlier.is_in_time and not call.is_in_time for earlier, call in pairwise(calls)):
+                return self.fails_evenly()
+        return False
 
     def latency_rises_ns(self) -> list[int]:
         """Return by how much each success of the second half was slower than a like one of the first."""

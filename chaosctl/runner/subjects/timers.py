@@ -41,6 +41,9 @@ class Timers:
                 self.timeouts.append(Timer(longest_wait_s(option.value_s), option.key))
             else:
                 self.timeouts.append(Timer(option.value_s, option.key))
+        options = subject.pattern.options(**subject.timeouts.node_options)
+        for name, wait_s in options.prolonged_waits_s().items():
+            self.timeouts.append(Timer(wait_s, f"system.options.{name}"))
 
         self.lag_s = sum(each.seconds for each in self.lags)
         self.longest_timeout_s = max(self.timeouts).seconds
@@ -53,6 +56,10 @@ class Timers:
     @property
     def all(self) -> list[Timer]:
         return self.lags + self.periods + self.timeouts
+
+    def shortest_period(self, rate: float) -> Timer:
+        """Return the timer that causes the most events, which may be the load at this rate."""
+        return min([*(each for each in self.periods if each.seconds), Timer(1 / rate, "workload.rate")])
 
 
 def _timers_beside_options(subject: PatternSubject) -> Iterator[Timer]:

@@ -15,7 +15,7 @@ from itertools import product
 from pathlib import Path
 
 from chaosctl.analysis.verdict.decide import exit_code_for
-from chaosctl.experiment.review import Design, Review
+from chaosctl.experiment.review import Design, Review, two_faults_s
 from chaosctl.experiment.review_commit_order import first_service_of
 from chaosctl.experiment.values import toml_text
 from chaosctl.recording.files.folder import SCHEMA_VERSION, create_run_folder, write_text
@@ -29,7 +29,7 @@ from chaosctl.search.review.document import ReviewCell, ReviewDocument, Reviewed
 from chaosctl.search.review.normal_day import NormalDay, NormalDayJob, design_threshold, measure_normal_day
 from chaosctl.search.review.rulings import Ruling
 from chaosctl.search.review.schedule import Schedule
-from chaosctl.search.review.year import VERDICTS_FROM_BEST, is_harmless, two_faults_s, year_of
+from chaosctl.search.review.year import VERDICTS_FROM_BEST, is_harmless, year_of
 from chaosctl.support.errors import ExitCode
 from chaosctl.support.text import path_argument, safe_name
 

@@ -5,15 +5,15 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from chaosctl.analysis.metrics.demand import Slice
-from chaosctl.analysis.verdict.permanent_damage import permanent_damage
 from chaosctl.experiment.timeouts import TIMEOUTS_IN_A_ROW
 from chaosctl.recording.files.verdict_document import Verdict
 from chaosctl.search.review.document import DOWNTIME, Estimate, Harm, ReviewCell
-from chaosctl.search.review.outcome import Bounds, Outcome
+from chaosctl.search.review.outcome import Outcome
 from chaosctl.search.review.rulings import Ruling, failed_checks, ruling_on
 from chaosctl.search.review.runs import run_of
 from chaosctl.search.review.schedule import Schedule
 from chaosctl.search.review.year import severity
+from chaosctl.search.statistics import Bounds
 
 SEEDS_FOR_RANGE = 5
 """The median of all draws lies within the range of five with a probability of 94 %."""
@@ -45,12 +45,12 @@ def fill_cell(schedule: Schedule) -> FilledCell:
         cell["thresholds"].append({"text": text, "metric": judged.metric, "result": ruled.result.value})
     cell["harms"] = [_harm_of(name, outcome) for name in outcome.harms]
     cell["failing_share"] = outcome.window.failing_share
-    cell["is_partial_outage"] = outcome.window.failing_share > 0 and not outcome.stays_down
+    cell["is_partial_outage"] = outcome.window.keeps_failing_in_part() and not outcome.stays_down
     cell["bad_minutes"] = _estimate_of(outcome.bad_minutes)
     cell["lost_writes"] = _estimate_of(outcome.lost_writes)
     cell["rpo_s"] = _estimate_of(outcome.rpo_s) if outcome.rpo_s else None
     cell["loses_all_data"] = outcome.loses_all_data
-    cell["permanent_damage"] = permanent_damage(outcome.recording, outcome.verdict)
+    cell["permanent_damage"] = outcome.permanent_damage
     cell["operator_command"] = schedule.command.command if schedule.command else ""
     cell["simulated_s"] = [schedule.length_s]
     cell["skipped_s"] = schedule.skipped_s
@@ -66,7 +66,7 @@ def empty_cell(schedule: Schedule, ruling: Ruling) -> ReviewCell:
         "verdict": ruling.result.value,
         "why": ruling.why,
         "option": ruling.option,
-        "advice": ruling.advice if ruling.result == Verdict.UNKNOWN else "",
+        "advice": (ruling.advice or "Try --cell with --full-length.") if ruling.result == Verdict.UNKNOWN else "",
         "seeds": 1,
         "failed_seeds": int(ruling.result == Verdict.FAIL),
         "failed_checks": [],

@@ -9,13 +9,16 @@ from chaosctl.experiment.model import GENERATED, Threshold
 from chaosctl.experiment.review import Design
 from chaosctl.experiment.stepped_load import stages
 from chaosctl.experiment.toml.dump import dump_tables
+from chaosctl.experiment.values import time_text
 from chaosctl.recording.files.verdict_document import ThresholdResult, Verdict
 from chaosctl.runner.runtimes.event_loop import EventBudgetError
 from chaosctl.runner.search_runs import record_in_memory
 from chaosctl.runner.subjects.timers import Timers
 from chaosctl.search.review.document import DesignThreshold, WriteLatency
-from chaosctl.search.review.runs import MAX_EVENTS, budgeted_plan
-from chaosctl.search.review.schedule import BEFORE_S, time_text
+from chaosctl.search.review.runs import MAX_EVENTS
+from chaosctl.search.review.schedule import BEFORE_S
+from chaosctl.search.seed_job import budgeted_plan
+from chaosctl.support.errors import BadInput
 
 REQUESTS = 200
 """In each region. Half of them are writes in most workloads, and a 99th percentile needs a hundred."""
@@ -52,7 +55,7 @@ def measure_normal_day(job: NormalDayJob) -> NormalDay:
     data["workload"]["stages"] = stages([(start_s, end_s)], 0, design.rate)
     try:
         recording = record_in_memory(budgeted_plan(dump_tables(data), job.seed, MAX_EVENTS), messages_wanted=False)
-    except EventBudgetError:  # The cells wait for the same timers, and their notes name them.
+    except (EventBudgetError, BadInput):  # The cells wait for the same timers, and their notes name them.
         return NormalDay.unmeasured(job.budget)
 
     thresholds = judge_normal_day(job.budget, recording)

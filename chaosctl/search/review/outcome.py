@@ -7,7 +7,6 @@ lower bounds.
 import math
 from collections.abc import Iterator
 from functools import cached_property
-from typing import NamedTuple
 
 from chaosctl.analysis.facts.phases import Phases
 from chaosctl.analysis.metrics import measure
@@ -18,25 +17,20 @@ from chaosctl.analysis.metrics.outages import outages_of
 from chaosctl.analysis.metrics.recovery_point import RecoveryPoint, SkippedTime, recovery_point_of
 from chaosctl.analysis.metrics.window import SIGMAS, Window
 from chaosctl.analysis.verdict.inconclusive import coverage_gaps
+from chaosctl.analysis.verdict.permanent_damage import permanent_damage
 from chaosctl.recording.calls import workload_calls
 from chaosctl.runner.result import RunResult
 from chaosctl.search.review.document import DOWNTIME
 from chaosctl.search.review.schedule import Schedule
-from chaosctl.search.statistics import ALPHA, signed_rank_p_value
+from chaosctl.search.review.year import CONVERGENCE
+from chaosctl.search.statistics import ALPHA, Bounds, signed_rank_p_value
 from chaosctl.support.units import NS_PER_S, S_PER_MINUTE, to_ns
 
-WAITS = ("in-doubt-time", "convergence-time", "lock-hold-time")
+WAITS = ("in-doubt-time", CONVERGENCE, "lock-hold-time")
 """The metrics besides downtime that measure the longest of some waits, each of which a fault can prolong."""
 
 SLOWING_ALPHA = ALPHA / 50
 """The significance level of one cell, such that chance repeats a run in at most 5 % of the tables with 50 cells."""
-
-
-class Bounds(NamedTuple):
-    """The least and the most that a value may be. `high` is infinite for a lower bound."""
-
-    low: float
-    high: float
 
 
 class Outcome:
@@ -47,6 +41,7 @@ class Outcome:
         self.verdict = run.verdict
         self.recording = run.recording
         self.gaps = coverage_gaps(run.recording)
+        self.permanent_damage = permanent_damage(run.recording, run.verdict)
         self.faults = Phases.of(run.recording).faults
         self._start_ns = self.faults[0].start_ns if self.faults else to_ns(schedule.start_s)
         until_ns = self._start_ns + to_ns(schedule.length_s - schedule.timeout_s)
@@ -69,8 +64,11 @@ class Outcome:
             return True
         if "cpu" in schedule.design.data or (schedule.injected and schedule.injected.may_worsen_with_time()):
             return False
-        is_slowing = signed_rank_p_value(self.window.latency_rises_ns()) <= SLOWING_ALPHA
-        return self.window.fails_evenly() and not is_slowing and not self._has_late_outage()
+        return self.window.fails_evenly() and not self.is_slowing and not self._has_late_outage()
+
+    @property
+    def is_slowing(self) -> bool:
+        return signed_rank_p_value(self.window.latency_rises_ns()) <= SLOWING_ALPHA
 
     def _has_late_outage(self) -> bool:
         """Return whether an outage began after every timer had fired once. It may recur, as when leaders flap."""
@@ -142,7 +140,8 @@ class Outcome:
                 low_s += max(0, self._added_s - retry_s)
             if self._added_s and high_s >= reaction_s:
                 high_s += self._added_s + retry_s
-            waits[name] = self._proven(low_s, high_s)
+            is_endless = name == CONVERGENCE and self.permanent_damage
+            waits[name] = self._proven(low_s, math.inf if is_endless else high_s)
         return waits
 
     @cached_property

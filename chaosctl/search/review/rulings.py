@@ -4,10 +4,12 @@ import math
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
+from chaosctl.analysis.metrics.recovery_point import may_have_been_idle
 from chaosctl.analysis.verdict.thresholds import selection_of, threshold_of
 from chaosctl.recording.files.verdict_document import ThresholdResult, Verdict
 from chaosctl.search.review.document import DOWNTIME
-from chaosctl.search.review.outcome import Bounds, Outcome
+from chaosctl.search.review.outcome import Outcome
+from chaosctl.search.statistics import Bounds
 from chaosctl.support.units import to_ns
 
 LOST_WRITES, RPO = "lost-writes", "rpo"
@@ -37,13 +39,21 @@ def rulings_of(outcome: Outcome) -> Iterator[Ruling]:
         why = "The fault began too late to last for its whole duration."
         yield Ruling(Verdict.UNKNOWN, why, "Raise workload.rate.", "workload.rate")
     if not outcome.is_conclusive:
-        yield Ruling(
-            Verdict.UNKNOWN, "The start of the fault does not show what its rest does.", needs_whole_fault=True
-        )
+        why = "The start of the fault does not show what its rest does."
+        yield Ruling(Verdict.UNKNOWN, why, needs_whole_fault=True)
     for name, check in outcome.verdict.checks.items():
         yield Ruling(check.result, f"{name}: {check.claim}", check.advice)
     for judged in outcome.verdict.thresholds:
         yield ruling_on(judged, outcome)
+    if may_pass_by_luck(outcome):
+        why = "No write came just before the fault, and this design may lose such a write."
+        yield Ruling(Verdict.UNKNOWN, why, "Raise workload.rate.", "workload.rate")
+
+
+def may_pass_by_luck(outcome: Outcome) -> bool:
+    """Return whether one lost write would fail the cell, and the fault may only have fallen between two writes."""
+    limits = [each.max for each in outcome.verdict.thresholds if each.metric in (LOST_WRITES, RPO)]
+    return not (limits and all(limits)) and not outcome.schedule.write_s and may_have_been_idle(outcome.recording)
 
 
 def failed_checks(outcome: Outcome) -> list[str]:

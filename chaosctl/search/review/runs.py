@@ -4,20 +4,21 @@ import math
 from dataclasses import replace
 
 from chaosctl.analysis.facts.phases import Phases
-from chaosctl.analysis.metrics.vulnerable_step import trigger_for
+from chaosctl.analysis.metrics.recovery_point import aim_at_write
+from chaosctl.analysis.metrics.vulnerable_step import last_firing_s, trigger_for
 from chaosctl.experiment.values import duration_text
 from chaosctl.faults.node_faults import Operator
 from chaosctl.recording.event_types.consensus import CommandRejected
 from chaosctl.recording.events import events_of
 from chaosctl.recording.files.verdict_document import Verdict
-from chaosctl.runner.plan import Plan
 from chaosctl.runner.runtimes.event_loop import EventBudgetError
 from chaosctl.runner.search_runs import record_in_memory, simulate_once
 from chaosctl.runner.subjects.timers import Timer
 from chaosctl.search.review.outcome import Outcome
-from chaosctl.search.review.rulings import Ruling, rulings_of, worst_ruling
-from chaosctl.search.review.schedule import Schedule
-from chaosctl.search.seed_job import SeedJob, plan_of
+from chaosctl.search.review.rulings import Ruling, may_pass_by_luck, rulings_of, worst_ruling
+from chaosctl.search.review.schedule import AFTER_S, BEFORE_S, Schedule
+from chaosctl.search.seed_job import budgeted_plan
+from chaosctl.support.errors import BadInput
 
 MAX_EVENTS = 1_000_000
 """The budget of one run, which takes about a minute. It bounds only the wait, and `--full-length` lifts it."""
@@ -31,19 +32,26 @@ def run_of(schedule: Schedule) -> tuple[Outcome | None, Ruling]:
     max_events = None if schedule.is_full else MAX_EVENTS
     try:
         outcome = _with_operator(_aimed(schedule, max_events), max_events)
-        if outcome.schedule.skipped_s and outcome.is_conclusive and outcome.window.may_hide_queue():
+        is_noisy = outcome.is_slowing or (outcome.is_conclusive and outcome.window.may_hide_queue())
+        if outcome.schedule.skipped_s and is_noisy:
             outcome = _simulate(replace(outcome.schedule, windows=NOISY_WINDOWS, at_most_s=math.inf), max_events)
-    except EventBudgetError:
-        return None, _over_budget(schedule, [])
+    except (EventBudgetError, BadInput) as error:
+        return None, _too_long(schedule, [], error)
 
     try:
+        is_rest_short = 0 < outcome.schedule.skipped_s < outcome.schedule.length_s
+        if is_rest_short and outcome.is_conclusive and _needs_whole_fault(outcome):
+            outcome = _simulate(replace(outcome.schedule, may_skip=False, at_most_s=math.inf), max_events)
         if _is_too_thin(outcome):
             outcome = _simulate(replace(outcome.schedule, may_thin=False), max_events)
         if _needs_whole_fault(outcome):
             outcome = _simulate(replace(outcome.schedule, is_full=True, at_most_s=math.inf), max_events)
-    except EventBudgetError:
+        may_aim = may_pass_by_luck(outcome) and "when" not in (schedule.fault_keys or {})
+        if may_aim and (aim := aim_at_write(outcome.recording, schedule.start_s)):
+            outcome = _simulate(replace(outcome.schedule, write_s=aim[0], trigger=aim[1]), max_events)
+    except (EventBudgetError, BadInput) as error:
         ruling = worst_ruling(rulings_of(outcome))
-        too_long = _over_budget(schedule, [Timer(schedule.fault.duration_s, "faults.duration")])
+        too_long = _too_long(schedule, [Timer(schedule.fault.duration_s, "faults.duration")], error)
         return outcome, worst_ruling([too_long._replace(why=f"{ruling.why} {too_long.why}"), ruling])
     return outcome, worst_ruling(rulings_of(outcome))
 
@@ -62,10 +70,6 @@ def _needs_whole_fault(outcome: Outcome) -> bool:
     return any(ruling.needs_whole_fault for ruling in rulings)
 
 
-def budgeted_plan(experiment_toml: str, seed: int, max_events: int | None) -> Plan:
-    return replace(plan_of(SeedJob(experiment_toml, seed)), max_events=max_events)
-
-
 def _simulate(schedule: Schedule, max_events: int | None) -> Outcome:
     return Outcome(schedule, simulate_once(budgeted_plan(schedule.experiment_toml(), schedule.seed, max_events)))
 
@@ -80,7 +84,10 @@ def _aimed(schedule: Schedule, max_events: int | None) -> Schedule:
     plan = replace(plan, experiment=plan.experiment.model_copy(update={"grace": 0, "settle": 0}))
     recording = record_in_memory(plan, messages_wanted=False)
     faults = Phases.of(recording).faults
-    return replace(schedule, trigger=trigger_for(faults[0].row, recording)) if faults else schedule
+    trigger = trigger_for(faults[0].row, recording) if faults else None
+    last_s = last_firing_s(trigger, recording, schedule.start_s) if trigger else None
+    is_rare = any(period.seconds > AFTER_S for period in schedule.timers.periods)
+    return replace(schedule, trigger=trigger, due_s=last_s - BEFORE_S / 2 if last_s and is_rare else None)
 
 
 def _with_operator(schedule: Schedule, max_events: int | None) -> Outcome:
@@ -101,15 +108,15 @@ def _with_operator(schedule: Schedule, max_events: int | None) -> Outcome:
     return look if look.schedule.length_s == schedule.length_s else _simulate(schedule, max_events)
 
 
-def _over_budget(schedule: Schedule, other_times: list[Timer]) -> Ruling:
-    """Name the two times whose ratio decides the number of events."""
+def _too_long(schedule: Schedule, other_times: list[Timer], error: Exception) -> Ruling:
+    """Name the times that decide the size of a run. The design is valid, so only that size can be bad input."""
     operator = Timer(min(schedule.design.operator_delay_s or 0, schedule.fault.duration_s), "system.operator_delay")
     longest = max([*schedule.timers.all, operator, *other_times])
-    periods = [each for each in schedule.timers.periods if each.seconds]
-    shortest = min([*periods, Timer(1 / schedule.design.rate, "workload.rate")])
-    why = (
-        f"A run needs over {MAX_EVENTS:,} events, because {longest.key} is {duration_text(longest.seconds)}, "
-        f"and {shortest.key} causes some every {duration_text(round(shortest.seconds, 6))}."
-    )
-    change = f"Raise {shortest.key}" if shortest in periods else f"Lower {shortest.key}"
+    cause = f"because {longest.key} is {duration_text(longest.seconds)}"
+    if isinstance(error, BadInput):
+        return Ruling(Verdict.UNKNOWN, f"A run is too long to simulate, {cause}.", f"Lower {longest.key}.", longest.key)
+    shortest = schedule.timers.shortest_period(schedule.design.rate)
+    period = duration_text(round(shortest.seconds, 6))
+    why = f"A run needs over {MAX_EVENTS:,} events, {cause}, and {shortest.key} causes some every {period}."
+    change = f"Raise {shortest.key}" if shortest in schedule.timers.periods else f"Lower {shortest.key}"
     return Ruling(Verdict.UNKNOWN, why, f"{change}, or wait for --full-length, which has no such limit.", shortest.key)

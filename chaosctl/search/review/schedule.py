@@ -13,15 +13,15 @@ from dataclasses import dataclass
 from functools import cached_property
 from random import Random
 
-from chaosctl.experiment.load import load
 from chaosctl.experiment.review import Design, YearlyFault, without_fault
 from chaosctl.experiment.stepped_load import stages
 from chaosctl.experiment.toml.dump import dump_tables
-from chaosctl.experiment.values import TomlTable, duration_text
+from chaosctl.experiment.values import TomlTable, duration_text, time_text
 from chaosctl.faults.fault import Fault
 from chaosctl.node.pattern import OutageCommand
-from chaosctl.runner.catalogue import catalogue
+from chaosctl.recording.spans import merge_spans
 from chaosctl.runner.subjects.timers import Timers
+from chaosctl.search.seed_job import load_fault
 from chaosctl.support.text import safe_name
 
 BEFORE_S, AFTER_S = 2, 3
@@ -47,10 +47,15 @@ class Schedule:
     is_full: bool = False
     """Whether the run has the whole fault, and the full rate throughout."""
     may_thin: bool = True
+    may_skip: bool = True
     windows: int = 1
     """How many times as long as usual the window is."""
     trigger: TomlTable | None = None
-    """The `when` that aims the fault at a transaction."""
+    """The `when` that aims the fault at a transaction, or at a write."""
+    due_s: float | None = None
+    """Replaces the drawn start, so that the trigger need not wait for the next poll."""
+    write_s: float | None = None
+    """When that write is sent, a little before the start. The load stays as it was, so that the write does too."""
     command: OutageCommand | None = None
     """What the operator does after the design's `operator_delay`."""
     at_most_s: float = math.inf
@@ -63,12 +68,7 @@ class Schedule:
 
     @cached_property
     def injected(self) -> Fault | None:
-        if self.fault_keys is None:
-            return None
-        table = self.fault_keys | {"duration": "1s"}  # Any length makes the table complete.
-        [injected] = load(dump_tables(self.design.data | {"faults": [table]}), catalogue()).faults
-        assert isinstance(injected, Fault), "the loader gives each table its kind"
-        return injected
+        return load_fault(self.design.data, self.fault_keys) if self.fault_keys else None
 
     @cached_property
     def timers(self) -> Timers:
@@ -81,7 +81,7 @@ class Schedule:
     @cached_property
     def start_s(self) -> float:
         """When the fault is due. The seed draws the point of each period at which it falls."""
-        return BEFORE_S + self.timers.warm_up_s + Random(self.seed).random() * self.timers.longest_s
+        return self.due_s or BEFORE_S + self.timers.warm_up_s + Random(self.seed).random() * self.timers.longest_s
 
     @property
     def operator_s(self) -> float:
@@ -96,7 +96,8 @@ class Schedule:
     def length_s(self) -> float:
         """How long the fault lasts. Its last requests may wait for the repair, so the window ends before them."""
         enough_s = self.operator_s + self.timers.reaction_s + self.window_s + self.timeout_s
-        return min(self.fault.duration_s, self.at_most_s, math.inf if self.is_full else round(enough_s, 3))
+        may_skip = self.may_skip and not self.is_full
+        return min(self.fault.duration_s, self.at_most_s, round(enough_s, 3) if may_skip else math.inf)
 
     @property
     def skipped_s(self) -> float:
@@ -125,14 +126,7 @@ class Schedule:
             events_s |= {cause_s, *(cause_s + timer.seconds for timer in self.timers.all)}
         spans = [(each - BEFORE_S, each + AFTER_S) for each in events_s if each < end_s]
         spans.append((max(self.start_s, end_s - self.timeout_s - self.window_s), end_s + AFTER_S))
-
-        merged = [(0.0, 0.0)]
-        for since_s, until_s in sorted(spans):
-            if since_s <= merged[-1][1]:
-                merged[-1] = merged[-1][0], max(merged[-1][1], until_s)
-            else:
-                merged.append((since_s, until_s))
-        return merged
+        return merge_spans([(0.0, 0.0), *((max(0.0, since_s), until_s) for since_s, until_s in spans)])
 
     def weight(self, time_s: float) -> float:
         """Return for how many requests of the full rate one request at this time stands."""
@@ -151,10 +145,11 @@ class Schedule:
         if self.fault_keys is None:
             return dump_tables(without_fault(data, self.design))
 
-        fault = self.fault_keys | {"at": time_text(self.start_s), "duration": duration_text(self.length_s)}
+        at_s = self.write_s or self.start_s
+        fault = self.fault_keys | {"at": time_text(at_s), "duration": duration_text(self.length_s)}
         data["faults"] = [fault | {"when": self.trigger} if self.trigger else fault]
         if self.command:
-            command_s = self.start_s + self.operator_s
+            command_s = at_s + self.operator_s
             data["faults"].append({"kind": "operator", **self.command._asdict(), "at": time_text(command_s)})
         return dump_tables(data)
 
@@ -168,7 +163,3 @@ class Schedule:
         if self.is_thin:
             sentences.append(f"Between events, it sends only {self.thin_rate:.3g} requests a second.")
         return " ".join(sentences)
-
-
-def time_text(seconds: float) -> str:
-    return duration_text(round(seconds, 3))

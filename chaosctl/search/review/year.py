@@ -2,7 +2,6 @@
 
 import math
 from collections.abc import Iterable, Sequence
-from itertools import combinations
 
 from chaosctl.experiment.model import Threshold
 from chaosctl.experiment.review import YearlyFault
@@ -46,12 +45,6 @@ def year_of(
         "availability": availability,
         "thresholds": [_judge(threshold, availability, undecided) for threshold in budget],
     }
-
-
-def two_faults_s(faults: Sequence[YearlyFault]) -> float:
-    """Return for how long two different faults overlap in a year, if they come independently."""
-    faulty_s = [fault.per_year * fault.duration_s for fault in faults]
-    return sum(first_s * second_s for first_s, second_s in combinations(faulty_s, 2)) / YEAR_S
 
 
 def is_harmless(cell: ReviewCell) -> bool:

@@ -95,6 +95,36 @@ def test_random_timer_shows_a_range_and_how_many_seeds_fail():
     assert 17 <= seconds["low"] < 24 < seconds["high"]
 
 
+@pytest.mark.parametrize("budget", [["lost-writes == 0"], ["downtime < 1m"]])
+@pytest.mark.parametrize(
+    ("options", "verdict"), [({"mode": "asynchronous", "lag": "50ms"}, "fail"), ({"mode": "semi-synchronous"}, "pass")]
+)
+def test_failover_does_not_fall_between_two_writes(options, verdict, budget):
+    cell = cell_of(at_rate(2, pair(failover="automatic", **options)), crash("leader", "10m"), budget)
+    assert cell["verdict"] == verdict
+
+
+def test_run_waits_for_the_longest_pause_between_two_requests_for_a_lease():
+    """A grant lasts for 33 s, and a node asks at least every 50 s."""
+    design = {"system": {"pattern": "lease", "options": {"duration": "30s", "renewal_interval": "10s"}}}
+    cell = cell_of(at_rate(2, design), crash("leader", "1h"), ["downtime < 10m"])
+    assert cell["simulated_s"][0] > 33 + 50
+    assert harm_of(cell)["seconds"]["low"] < 33 + 50
+    assert cell["verdict"] == "pass"
+
+
+def test_lag_that_no_run_can_wait_for_is_named():
+    cell = cell_of(pair("30m", mode="asynchronous", lag="24h"), crash("leader", "4h"))
+    assert (cell["verdict"], cell["option"]) == ("unknown", "system.options.lag")
+
+
+def test_outage_that_ends_in_the_window_is_not_partial():
+    design = at_rate(4, pair(failover="automatic", failure_timeout="12s", **CALM))
+    cell = cell_of(design, {"kind": "pause", "target": "leader", "duration": "20s"}, ["downtime < 1m"])
+    assert cell["failing_share"] > 0
+    assert not cell["is_partial_outage"]
+
+
 def test_wiping_the_only_copy_exceeds_every_limit():
     design = {"system": {"pattern": "single", "nodes": 1}, "workload": {"rate": 4}}
     cell = cell_of(design, crash("n1", "10m") | {"disk": "wipe"}, ["lost-writes <= 1000", "rpo <= 1h"])
@@ -107,6 +137,8 @@ def test_limit_on_tries_runs_out():
     cell = cell_of(shop("transactional-message", max_checks=15), crash("stock", "10m"), ["downtime < 1h"])
     assert cell["verdict"] == "fail"
     assert "atomic-commit" in cell["failed_checks"]
+    assert cell["permanent_damage"]
+    assert harm_of(cell, "convergence-time")["seconds"]["high"] is None
 
 
 @pytest.mark.parametrize(

@@ -5,8 +5,8 @@ import random
 import pytest
 
 from chaosctl.experiment.model import Threshold
-from chaosctl.experiment.review import YearlyFault
-from chaosctl.search.review.year import two_faults_s, year_of
+from chaosctl.experiment.review import YearlyFault, two_faults_s
+from chaosctl.search.review.year import year_of
 from tests.reports.searches.test_review import at_least, cell_of, exactly, harm
 
 YEAR_MINUTES = 525_960
