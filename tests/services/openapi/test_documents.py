@@ -65,18 +65,28 @@ def test_plain_values_are_those_of_yaml_1_2():
         pytest.param(lambda: "a: !!python/name:os.system", "invalid YAML", id="tag"),
         pytest.param(lambda: "<!DOCTYPE html>", "web page", id="HTML"),
         pytest.param(lambda: "a: 1", "no OpenAPI document", id="other data"),
-        pytest.param(lambda: "\n", "is empty", id="empty"),
-        pytest.param(lambda: '{"a": 1,\n}', "comma", id="trailing comma"),
-        pytest.param(lambda: '{\n// b\n"a": 1}', "comment", id="comment in JSON"),
-        pytest.param(lambda: '// b\n{\n"a": 1}', "comment", id="comment before JSON"),
-        pytest.param(lambda: "```yaml\na: 1\n```", "Markdown", id="fence"),
-        pytest.param(lambda: "a:\n\tb: 1", "no tab", id="tab"),
-        pytest.param(lambda: "a:\xa01\nb: 2", "Line 1 has a no-break space", id="no-break space"),
     ],
 )
 def test_a_bad_file_is_rejected_with_its_cause(content, cause):
     with pytest.raises(BadInput, match=cause):
         read(content())
+
+
+@pytest.mark.parametrize(
+    ("content", "cause"),
+    [
+        ("\n", "is empty"),
+        ('{"a": 1,\n}', "comma"),
+        ('{\n// b\n"a": 1}', "comment"),
+        ('// b\n{\n"a": 1}', "comment"),
+        ("```yaml\na: 1\n```", "Markdown"),
+        ("a:\n\tb: 1", "no tab"),
+        ("a:\xa01\nb: 2", "Line 1 has a no-break space"),
+    ],
+)
+def test_a_slip_of_typing_or_pasting_is_named(content, cause):
+    with pytest.raises(BadInput, match=cause):
+        read(content)
 
 
 def test_schemas_that_require_themselves_end_in_a_gap():
