@@ -95,7 +95,9 @@ def test_random_timer_shows_a_range_and_how_many_seeds_fail():
     assert 17 <= seconds["low"] < 24 < seconds["high"]
 
 
-@pytest.mark.parametrize("budget", [["lost-writes == 0"], ["downtime < 1m"]])
+@pytest.mark.parametrize(
+    "budget", [["lost-writes == 0"], pytest.param(["downtime < 1m"], marks=pytest.mark.conformance)]
+)
 @pytest.mark.parametrize(
     ("options", "verdict"), [({"mode": "asynchronous", "lag": "50ms"}, "fail"), ({"mode": "semi-synchronous"}, "pass")]
 )
@@ -113,11 +115,20 @@ def test_run_waits_for_the_longest_pause_between_two_requests_for_a_lease():
     assert cell["verdict"] == "pass"
 
 
+@pytest.mark.conformance
+def test_run_waits_for_the_two_heartbeats_that_a_failover_adds_to_its_timeout():
+    design = pair(failover="automatic", failure_timeout="60s", heartbeat_interval="50s", backup_timeout="60s")
+    cell = cell_of(at_rate(2, design), crash("leader", "1h"), ["downtime < 10m"])
+    assert cell["simulated_s"][0] > 60 + 2 * 50
+    assert cell["verdict"] == "pass"
+
+
 def test_lag_that_no_run_can_wait_for_is_named():
     cell = cell_of(pair("30m", mode="asynchronous", lag="24h"), crash("leader", "4h"))
     assert (cell["verdict"], cell["option"]) == ("unknown", "system.options.lag")
 
 
+@pytest.mark.conformance
 def test_outage_that_ends_in_the_window_is_not_partial():
     design = at_rate(4, pair(failover="automatic", failure_timeout="12s", **CALM))
     cell = cell_of(design, {"kind": "pause", "target": "leader", "duration": "20s"}, ["downtime < 1m"])
