@@ -41,7 +41,11 @@ def review_screen(
 
 def _headline(document: ReviewDocument) -> Headline:
     sizes = (count_text(len(document["designs"]), "design"), count_text(len(document["faults"]), "fault"))
-    subject = [*sizes, "simulated", count_text(document["seeds"], "seed")]
+    seeds = count_text(document["seeds"], "seed")
+    most_seeds = max((cell["seeds"] for design in document["designs"] for cell in design["cells"]), default=0)
+    if most_seeds > document["seeds"]:
+        seeds = f"up to {most_seeds} seeds"
+    subject = [*sizes, "simulated", seeds]
     if undecided := _designs_with("unknown", document):
         subject.insert(0, printable(f"{join_names(undecided)} undecided"))
     result, label = HEADLINES[ExitCode(document["exit_code"])]

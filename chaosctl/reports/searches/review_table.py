@@ -133,7 +133,8 @@ def _lost_writes(cell: ReviewCell) -> str:
 
 
 def _failed_seeds(cell: ReviewCell) -> str:
-    return f"{cell['failed_seeds']} of {cell['seeds']}" if cell["seeds"] > 1 else ""
+    failed = UNKNOWN if cell["verdict"] == "unknown" else cell["failed_seeds"]  # An undecided seed may have failed.
+    return f"{failed} of {cell['seeds']}" if cell["seeds"] > 1 else ""
 
 
 def _other_failures(cell: ReviewCell) -> str:

@@ -61,6 +61,7 @@ KINDS_OF_CELL = [
     ("✗ down 0–0.1 s money lost for ever", "fail", {"permanent_damage": "money lost"}),
     ("✗ down 0–0.1 s fails one-leader", "fail", {"failed_checks": ["one-leader"]}),
     ("✗ down 0–0.1 s seeds failed 2 of 5", "fail", {"seeds": 5, "failed_seeds": 2}),
+    ("? down 0–0.1 s seeds failed ? of 5", "unknown", {"seeds": 5}),
     ("? down ≥ 690 ms", "unknown", {"harms": [harm("downtime", at_least(0.69))]}),
     ("? in doubt ?", "unknown", {"harms": [harm("downtime", at_least(0)), harm("in-doubt-time", at_least(0))]}),
     ("? writes lost ?", "unknown", {"harms": [harm("downtime", None)], "lost_writes": at_least(0), "rpo_s": None}),
