@@ -28,6 +28,7 @@ from chaosctl.analysis.metrics.consistency import lost_writes
 from chaosctl.analysis.metrics.metric import Metric, Observed
 from chaosctl.analysis.metrics.needs import WRITES, AnyOf
 from chaosctl.experiment.values import TomlTable
+from chaosctl.recording.calls import Call
 from chaosctl.recording.files.measurements import MeasuredValue
 from chaosctl.recording.recording import Recording
 from chaosctl.recording.spans import Span
@@ -62,7 +63,8 @@ class Rpo(Metric):
       every disk was wiped, or a lost write was older than the settle time and than each duration among the options.
       That misses every limit.
     - If no write is lost, the value is 0. But a design that loses writes in a failover or a crash, such as an
-      asynchronous standby, may only have been idle. Its upper bound is then the time from the last write to the fault.
+      asynchronous standby, may only have been idle. Its upper bound is then the time from the last write to the fault,
+      unless the acknowledgement of a write has triggered that fault.
     - Each write counts for the first fault that had not ended by then. The losses of two faults count as one stretch,
       unless their clients had writes in between that survived.
     """
@@ -119,7 +121,7 @@ def recovery_point_of(recording: Recording, skipped: SkippedTime | None = None) 
 
     history = _WriteHistory(recording)
     points = [history.recovery_point(incident, skipped) for incident in history.incidents()]
-    points += [RecoveryPoint(0, history.idle_before_s(time_ns)) for time_ns in _risky_faults_ns(recording)]
+    points += [RecoveryPoint(0, history.idle_before_s(time_ns)) for time_ns in _unaimed_risks_ns(recording)]
     high_s = max((point.high_s for point in points), default=0.0)
     return RecoveryPoint(
         low_s=max((point.low_s for point in points), default=0.0),
@@ -131,7 +133,7 @@ def recovery_point_of(recording: Recording, skipped: SkippedTime | None = None) 
 def may_have_been_idle(recording: Recording) -> bool:
     """Return whether no write is lost, although a fault would have lost one that came just before it."""
     point = recovery_point_of(recording)
-    return point is not None and not point.low_s and any(_risky_faults_ns(recording))
+    return point is not None and not point.low_s and bool(_unaimed_risks_ns(recording))
 
 
 def aim_at_write(recording: Recording, before_s: float) -> tuple[float, TomlTable] | None:
@@ -146,7 +148,7 @@ def aim_at_write(recording: Recording, before_s: float) -> tuple[float, TomlTabl
     fastest = min(calls, key=attrgetter("latency_ns"))
     nearest = [call for call in calls if (call.home, call.region) == (fastest.home, fastest.region)]
     last = max(nearest, key=attrgetter("sent_ns"))
-    return last.sent_ns / NS_PER_S, {"message": f"{last.invoked.f}_ok"}
+    return last.sent_ns / NS_PER_S, {"message": _acknowledgement_of(last)}
 
 
 class _WriteHistory:
@@ -280,6 +282,21 @@ def _longest_lag_ns(recording: Recording) -> int:
     """Return for how long the system may hold a write back. Any duration among its options may be such a lag."""
     durations_s = [value for value in recording.info.options.values() if isinstance(value, float)]
     return max([settle_time_ns(recording), *map(to_ns, durations_s)])
+
+
+def _acknowledgement_of(write: Call) -> str:
+    return f"{write.invoked.f}_ok"
+
+
+def _unaimed_risks_ns(recording: Recording) -> list[int]:
+    """Return the risky faults that may have fallen between two writes, because no acknowledgement triggered them."""
+    acknowledgements = {_acknowledgement_of(write.call) for write in visibility_of(recording).writes}
+    aimed_ns = set()
+    for fault in Phases.of(recording).faults:
+        trigger = fault.row.fault.when
+        if trigger and trigger.message in acknowledgements:
+            aimed_ns.add(fault.start_ns)
+    return [time_ns for time_ns in _risky_faults_ns(recording) if time_ns not in aimed_ns]
 
 
 def _risky_faults_ns(recording: Recording) -> Iterator[int]:

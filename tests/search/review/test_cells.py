@@ -95,9 +95,8 @@ def test_random_timer_shows_a_range_and_how_many_seeds_fail():
     assert 17 <= seconds["low"] < 24 < seconds["high"]
 
 
-@pytest.mark.parametrize(
-    "budget", [["lost-writes == 0"], pytest.param(["downtime < 1m"], marks=pytest.mark.conformance)]
-)
+@pytest.mark.rows(ci={"budget": [["rpo <= 0s"]]})
+@pytest.mark.parametrize("budget", [["rpo <= 0s"], ["lost-writes == 0"], ["downtime < 1m"]])
 @pytest.mark.parametrize(
     ("options", "verdict"), [({"mode": "asynchronous", "lag": "50ms"}, "fail"), ({"mode": "semi-synchronous"}, "pass")]
 )
