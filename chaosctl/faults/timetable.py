@@ -19,7 +19,7 @@ from chaosctl.faults.control import Control
 from chaosctl.support.units import END_OF_TIME
 
 
-class Timetable:
+class FaultTimetable:
     """Runs the actions that begin and end faults. All times are those of the timetable, unless they say otherwise."""
 
     def __init__(self, control: Control) -> None:

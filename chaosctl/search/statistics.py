@@ -38,7 +38,7 @@ BISECTION_STEPS = 30
 """Enough for nine digits of a rate."""
 
 
-class Bounds(NamedTuple):
+class ValueRange(NamedTuple):
     """The least and the most that a value may be. `high` is infinite for a lower bound."""
 
     low: float

@@ -49,6 +49,7 @@ PRINTED_BY = COMMAND_FILES | {
     "applications/search/": "explore",
     "search/pool/dask.py": "sweep explore compare",
     "search/compare/": "compare",
+    "search/review/": "compare",
 }
 """The commands that print the messages of a file or folder. Any command may print the others."""
 

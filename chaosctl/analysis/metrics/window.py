@@ -18,7 +18,7 @@ SLOWEST_GROWTH = 0.005
 """A queue whose server is 0.5 % too slow. It needs over three minutes to delay a request by one second."""
 
 
-class Window:
+class SteadyWindow:
     """The requests of the load that were due from `since_ns` until before `until_ns`."""
 
     def __init__(self, recording: Recording, since_ns: int, until_ns: int) -> None:

@@ -6,9 +6,9 @@ from typing import NamedTuple
 from chaosctl.analysis.findings.advice import short_timeouts_gap
 from chaosctl.analysis.findings.busy_machine import describe_disturbance
 from chaosctl.analysis.findings.inconclusive_reason import CoverageGap
-from chaosctl.analysis.findings.leftover_faults import leftover_faults
 from chaosctl.analysis.findings.overload import OVERLOADED
 from chaosctl.analysis.findings.result import CheckResult, Reason, Verdict, in_report_order
+from chaosctl.analysis.verdict.leftover_faults import leftover_faults
 from chaosctl.experiment.model import ExpectTable
 from chaosctl.recording.files.verdict_document import ThresholdResult, VerdictDocument
 from chaosctl.recording.recording import Recording

@@ -22,7 +22,7 @@ from chaosctl.support.grouping import grouped
 from chaosctl.support.units import NS_PER_S
 
 
-class WriteLatency(NamedTuple):
+class RegionLatency(NamedTuple):
     """The latency of all operations that change something, as the metrics `latency-p50` and `latency-p99` count it."""
 
     p50_s: float
@@ -31,7 +31,7 @@ class WriteLatency(NamedTuple):
     """Empty if the clients have no regions."""
 
 
-def write_latency(recording: Recording) -> WriteLatency | None:
+def write_latency(recording: Recording) -> RegionLatency | None:
     """Return the latency before the faults in the region with the highest p99, or None if no write has one."""
     read_only = {*recording.info.load.read_only, READ_ONLY_TXN}
     writes = [sample for sample in _samples_before_faults(recording) if sample.call.kind not in read_only]
@@ -40,7 +40,7 @@ def write_latency(recording: Recording) -> WriteLatency | None:
         latencies = Latencies(samples, ended_by_repair=set(), was_any_served=True)
         p50, p99 = latencies.percentile(50), latencies.percentile(99)
         if p50 and p99:
-            by_region.append(WriteLatency(p50.latency_ns / NS_PER_S, p99.latency_ns / NS_PER_S, region))
+            by_region.append(RegionLatency(p50.latency_ns / NS_PER_S, p99.latency_ns / NS_PER_S, region))
     return max(by_region, key=attrgetter("p99_s", "p50_s"), default=None)
 
 

@@ -10,8 +10,8 @@ from typing import NamedTuple
 
 from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.facts.phases import FaultPeriod, Phases
-from chaosctl.analysis.findings.leftover_faults import command_line
 from chaosctl.analysis.findings.unseen_faults import unseen_faults
+from chaosctl.analysis.verdict.leftover_faults import command_line
 from chaosctl.faults.wording import name_nodes
 from chaosctl.recording.event_types.runner import CommandRan
 from chaosctl.recording.recording import Recording

@@ -17,10 +17,10 @@ from chaosctl.analysis.facts.member_changes import committed_changes
 from chaosctl.analysis.facts.phases import Phases
 from chaosctl.analysis.facts.steps import early_stop
 from chaosctl.analysis.findings.gravity import Gravity, gravity_of
-from chaosctl.analysis.findings.leftover_faults import leftover_faults
 from chaosctl.analysis.metrics.demand import demand_of
 from chaosctl.analysis.metrics.outages import outages_of
 from chaosctl.analysis.verdict.fault_effects import UNSEEN
+from chaosctl.analysis.verdict.leftover_faults import leftover_faults
 from chaosctl.experiment.suggestions import join_names
 from chaosctl.recording.event_types.runner import FaultLengthened, PowerNotCut, QuickPlan, RateChosen, ScenarioLearned
 from chaosctl.recording.events import events_of

@@ -1,6 +1,6 @@
 """The screen of one run. Each block has its own module, and this one puts them together."""
 
-from chaosctl.analysis.findings.leftover_faults import leftover_faults
+from chaosctl.analysis.verdict.leftover_faults import leftover_faults
 from chaosctl.experiment.values import toml_text
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.files.verdict_document import Verdict

@@ -1,7 +1,7 @@
 """The child process of a `command` fault: runs the start command at once, and the end command when stdin closes.
 
-Stdin also closes if chaosctl is killed, so the fault is undone even then. Each run of a command is one `Report`, as a
-line of JSON on stdout.
+Stdin also closes if chaosctl is killed, so the fault is undone even then. Each run of a command is one
+`CommandReport`, as a line of JSON on stdout.
 """
 
 import os
@@ -32,7 +32,7 @@ RETRY_PAUSE_S = 0.5
 """The pause after an end command has failed."""
 
 
-class Job(msgspec.Struct):
+class CommandJob(msgspec.Struct):
     """The commands of a fault for one target."""
 
     node: str | None
@@ -49,7 +49,7 @@ class Job(msgspec.Struct):
         return f"{affected} may still be affected by a fault. To undo it, run: {shell_line(mask(self.end))}"
 
 
-class Report(msgspec.Struct):
+class CommandReport(msgspec.Struct):
     """One run of a command. The times are those of `time.monotonic_ns`, which all processes share."""
 
     step: Literal["start", "end"]
@@ -61,10 +61,10 @@ class Report(msgspec.Struct):
 
 
 def main() -> None:
-    """Do the `Job` in `sys.argv[1]`."""
+    """Do the `CommandJob` in `sys.argv[1]`."""
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, _ignore_signal)
-    job = msgspec.json.decode(sys.argv[1], type=Job)
+    job = msgspec.json.decode(sys.argv[1], type=CommandJob)
     started = _run("start", job.start, job.timeout_s)
     _send(started, job)
     if not started.problem:  # A failed start may have done a part of its work, which we undo at once.
@@ -73,7 +73,7 @@ def main() -> None:
         _undo(job)
 
 
-def _undo(job: Job) -> None:
+def _undo(job: CommandJob) -> None:
     """Run the end command until it succeeds, or the time for retries is over."""
     report = _run("end", job.end, job.timeout_s)
     deadline_s = time.monotonic() + job.retry_s
@@ -85,7 +85,7 @@ def _undo(job: Job) -> None:
     _send(report, job)
 
 
-def _run(step: Literal["start", "end"], command: list[str], timeout_s: float) -> Report:
+def _run(step: Literal["start", "end"], command: list[str], timeout_s: float) -> CommandReport:
     """Run a command, and kill what it leaves behind in its process group."""
     launched_ns = time.monotonic_ns()
     try:
@@ -98,7 +98,7 @@ def _run(step: Literal["start", "end"], command: list[str], timeout_s: float) ->
         )
     except (OSError, ValueError) as error:  # A word may have a null byte.
         reason = error.strerror if isinstance(error, OSError) else error
-        return Report(step, launched_ns, time.monotonic_ns(), f"cannot start: {reason}")
+        return CommandReport(step, launched_ns, time.monotonic_ns(), f"cannot start: {reason}")
 
     assert process.stdout is not None, "the process was started with a pipe"
     with process.stdout as pipe, ThreadPoolExecutor(1) as waiter:
@@ -110,7 +110,7 @@ def _run(step: Literal["start", "end"], command: list[str], timeout_s: float) ->
         output += _read(pipe)
         _drain_for_daemons(pipe)
     text = mask_bytes(output).decode(errors="replace")[-MAX_OUTPUT_CHARS:]
-    return Report(step, launched_ns, returned_ns, problem.result(), text)
+    return CommandReport(step, launched_ns, returned_ns, problem.result(), text)
 
 
 def _read(pipe: IO[bytes]) -> bytes:
@@ -134,7 +134,7 @@ def _drain_for_daemons(pipe: IO[bytes]) -> None:
         subprocess.Popen(["/bin/cat"], stdin=pipe, stdout=nowhere, stderr=nowhere, start_new_session=True)
 
 
-def _send(report: Report, job: Job) -> None:
+def _send(report: CommandReport, job: CommandJob) -> None:
     try:
         os.write(1, msgspec.json.encode(report) + b"\n")
     except BrokenPipeError:  # chaosctl was killed, so only we can tell the user.

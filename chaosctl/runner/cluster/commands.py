@@ -17,7 +17,7 @@ import msgspec
 from chaosctl.faults.control import CommandPair, CommandProgress
 from chaosctl.node.messages import RUNNER
 from chaosctl.recording.event_types.runner import CommandRan
-from chaosctl.runner.cluster._command_process import RETRY_PAUSE_S, Job, Report
+from chaosctl.runner.cluster._command_process import RETRY_PAUSE_S, CommandJob, CommandReport
 from chaosctl.runner.journaling.clock import POLL_NS, RunClock
 from chaosctl.runner.journaling.journal import Journal
 from chaosctl.support import progress
@@ -39,7 +39,7 @@ class Commands:
     def __init__(self, journal: Journal) -> None:
         self.retry_s = 0.0
         """For how long an end command that fails is tried again."""
-        self.left_in_force: list[Job] = []
+        self.left_in_force: list[CommandJob] = []
         """The jobs whose end command has never succeeded."""
         self._journal = journal
         self._clock = RunClock(journal)
@@ -53,7 +53,7 @@ class Commands:
         children: list[_Child] = []
         self._occurrences[occurrence] = _Occurrence(children, tell)
         for pair in pairs:  # One by one, so that we know the earlier children if a later one cannot start.
-            child = _Child(Job(pair.node, pair.start, pair.end, timeout, self.retry_s))
+            child = _Child(CommandJob(pair.node, pair.start, pair.end, timeout, self.retry_s))
             children.append(child)
         self._poll_later()
 
@@ -95,7 +95,7 @@ class Commands:
                 occurrence.tell("over")
                 del self._occurrences[number]
 
-    def _saw_report(self, occurrence: "_Occurrence", job: Job, report: Report) -> None:
+    def _saw_report(self, occurrence: "_Occurrence", job: CommandJob, report: CommandReport) -> None:
         if report.is_given_up:
             self.left_in_force.append(job)
             occurrence.tell("given-up")
@@ -106,7 +106,7 @@ class Commands:
             if occurrence.started_count == len(occurrence.children):
                 occurrence.tell("started")
 
-    def _record(self, occurrence: int, job: Job, report: Report) -> None:
+    def _record(self, occurrence: int, job: CommandJob, report: CommandReport) -> None:
         self._journal.event(
             CommandRan,
             node=job.node or RUNNER,
@@ -135,7 +135,7 @@ class _Occurrence:
 class _Child:
     """The process that runs the commands of one occurrence for one target."""
 
-    def __init__(self, job: Job) -> None:
+    def __init__(self, job: CommandJob) -> None:
         self.job = job
         self.has_exited = False
         self._process = subprocess.Popen(
@@ -150,7 +150,7 @@ class _Child:
         self._stdin, self._stdout = self._process.stdin, self._process.stdout
         os.set_blocking(self._stdout.fileno(), False)
         self._unfinished_line = b""
-        self._last_report: Report | None = None
+        self._last_report: CommandReport | None = None
         self._heard_at_s = time.monotonic()
 
     def end(self) -> None:
@@ -158,13 +158,13 @@ class _Child:
             self._stdin.close()
             self._heard_at_s = time.monotonic()
 
-    def new_reports(self) -> list[Report]:
+    def new_reports(self) -> list[CommandReport]:
         """Return what it has reported since the last call, without blocking."""
         if self.has_exited:
             return []
         self.has_exited = self._process.poll() is not None  # Before the read, or we could miss its last report.
         *lines, self._unfinished_line = (self._unfinished_line + (self._stdout.read() or b"")).split(b"\n")
-        reports = [msgspec.json.decode(line, type=Report) for line in lines]
+        reports = [msgspec.json.decode(line, type=CommandReport) for line in lines]
         if reports:
             self._last_report = reports[-1]
             self._heard_at_s = time.monotonic()
@@ -180,15 +180,15 @@ class _Child:
         has_work = self._last_report is None or self._stdin.closed
         return has_work and time.monotonic() - self._heard_at_s > RETRY_PAUSE_S + self.job.timeout_s + MAX_OVERHEAD_S
 
-    def _missing_reports(self) -> list[Report]:
+    def _missing_reports(self) -> list[CommandReport]:
         """Return failures in place of the reports that a killed child has not sent."""
         now_ns = time.monotonic_ns()
         problem = "was lost, because the process that runs it was killed"
         last = self._last_report
         missing = []
         if last is None:
-            missing.append(Report("start", now_ns, now_ns, problem))
+            missing.append(CommandReport("start", now_ns, now_ns, problem))
         has_ended = last is not None and last.step == "end" and (last.is_given_up or not last.problem)
         if self.job.end and not has_ended:
-            missing.append(Report("end", now_ns, now_ns, problem, is_given_up=True))
+            missing.append(CommandReport("end", now_ns, now_ns, problem, is_given_up=True))
         return missing

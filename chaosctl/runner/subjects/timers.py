@@ -14,36 +14,36 @@ from chaosctl.runner.subjects import subject_of
 from chaosctl.runner.subjects.pattern import PatternSubject
 
 
-class Timer(NamedTuple):
+class KeyedTime(NamedTuple):
     """A time, with the key of the file that sets it."""
 
     seconds: float
     key: str
 
 
-class Timers:
+class DesignTimers:
     """The real times of one experiment. `shift_s` is the delay that a fault adds, which counts as one more timeout."""
 
     def __init__(self, experiment: Experiment, shift_s: float = 0) -> None:
         subject = subject_of(experiment)
         assert isinstance(subject, PatternSubject), "only a pattern declares its timers"
         self.subject = subject
-        self.lags: list[Timer] = []
+        self.lags: list[KeyedTime] = []
         """The options that delay something once, such as `lag` or `startup_time`."""
-        self.periods: list[Timer] = []
-        self.timeouts = [Timer(shift_s, "faults"), *_timers_beside_options(subject)]
+        self.periods: list[KeyedTime] = []
+        self.timeouts = [KeyedTime(shift_s, "faults"), *_timers_beside_options(subject)]
         for option in subject.timeouts.used_options.values():
             if option.kind == Duration:
-                self.lags.append(Timer(option.value_s, option.key))
+                self.lags.append(KeyedTime(option.value_s, option.key))
             elif option.kind in (Interval, Pause):
-                self.periods.append(Timer(option.value_s, option.key))
+                self.periods.append(KeyedTime(option.value_s, option.key))
             elif option.kind == Retry:
-                self.timeouts.append(Timer(longest_wait_s(option.value_s), option.key))
+                self.timeouts.append(KeyedTime(longest_wait_s(option.value_s), option.key))
             else:
-                self.timeouts.append(Timer(option.value_s, option.key))
+                self.timeouts.append(KeyedTime(option.value_s, option.key))
         options = subject.pattern.options(**subject.timeouts.node_options)
         for name, wait_s in options.prolonged_waits_s().items():
-            self.timeouts.append(Timer(wait_s, f"system.options.{name}"))
+            self.timeouts.append(KeyedTime(wait_s, f"system.options.{name}"))
 
         self.lag_s = sum(each.seconds for each in self.lags)
         self.longest_timeout_s = max(self.timeouts).seconds
@@ -54,19 +54,19 @@ class Timers:
         """How long after an event the system may still react to it."""
 
     @property
-    def all(self) -> list[Timer]:
+    def all(self) -> list[KeyedTime]:
         return self.lags + self.periods + self.timeouts
 
-    def shortest_period(self, rate: float) -> Timer:
+    def shortest_period(self, rate: float) -> KeyedTime:
         """Return the timer that causes the most events, which may be the load at this rate."""
-        return min([*(each for each in self.periods if each.seconds), Timer(1 / rate, "workload.rate")])
+        return min([*(each for each in self.periods if each.seconds), KeyedTime(1 / rate, "workload.rate")])
 
 
-def _timers_beside_options(subject: PatternSubject) -> Iterator[Timer]:
+def _timers_beside_options(subject: PatternSubject) -> Iterator[KeyedTime]:
     """Yield the timers that `Timeouts.options` leaves out: those of clients, and those that may be a list or None."""
     system, workload = subject.experiment.system, subject.experiment.workload
-    yield Timer(workload.timeout, "workload.timeout")
-    yield Timer(workload.retries * (workload.timeout + workload.backoff), "workload.retries")
+    yield KeyedTime(workload.timeout, "workload.timeout")
+    yield KeyedTime(workload.retries * (workload.timeout + workload.backoff), "workload.retries")
     for name in duration_options(subject.pattern.options) - subject.timeouts.options.keys():
         yield from _timers_in(system.options.get(name), f"system.options.{name}")
     workload_options = catalogue().workload_options(subject.workload_kind)
@@ -74,9 +74,9 @@ def _timers_beside_options(subject: PatternSubject) -> Iterator[Timer]:
         yield from _timers_in(workload.options.get(name), f"workload.options.{name}")
 
 
-def _timers_in(value: object, key: str) -> Iterator[Timer]:
+def _timers_in(value: object, key: str) -> Iterator[KeyedTime]:
     if isinstance(value, int | float):
-        yield Timer(value, key)
+        yield KeyedTime(value, key)
     for _name, child in children(value):
         yield from _timers_in(child, key)
 

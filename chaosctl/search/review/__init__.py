@@ -20,7 +20,7 @@ from chaosctl.experiment.review_commit_order import first_service_of
 from chaosctl.experiment.values import toml_text
 from chaosctl.recording.files.folder import SCHEMA_VERSION, create_run_folder, write_text
 from chaosctl.recording.files.verdict_document import Verdict
-from chaosctl.runner.subjects.timers import Timers
+from chaosctl.runner.subjects.timers import DesignTimers
 from chaosctl.search.pool import simulation_pool
 from chaosctl.search.pool.local import JobFailure, JobRunner
 from chaosctl.search.repeats.saved_files import record_files
@@ -28,7 +28,7 @@ from chaosctl.search.review.cell import FilledCell, empty_cell, fill_cell, of_al
 from chaosctl.search.review.document import ReviewCell, ReviewDocument, ReviewedDesign, ReviewedFault
 from chaosctl.search.review.normal_day import NormalDay, NormalDayJob, design_threshold, measure_normal_day
 from chaosctl.search.review.rulings import Ruling
-from chaosctl.search.review.schedule import Schedule
+from chaosctl.search.review.schedule import CellSchedule
 from chaosctl.search.review.year import VERDICTS_FROM_BEST, is_harmless, year_of
 from chaosctl.support.errors import ExitCode
 from chaosctl.support.text import path_argument, safe_name
@@ -105,9 +105,9 @@ def record_runs(document: ReviewDocument, folder: Path, workers: int | None = No
         cells_by_job[job]["run"] = run_folder.relative_to(folder).as_posix()
 
 
-def _work(job: Schedule | NormalDayJob) -> FilledCell | NormalDay:
+def _work(job: CellSchedule | NormalDayJob) -> FilledCell | NormalDay:
     job.design.experiment.code.activate()
-    return fill_cell(job) if isinstance(job, Schedule) else measure_normal_day(job)
+    return fill_cell(job) if isinstance(job, CellSchedule) else measure_normal_day(job)
 
 
 class _Jobs:
@@ -121,14 +121,15 @@ class _Jobs:
         self._seeds = seeds
         # A long job that began last would leave the other workers idle.
         designs = sorted(
-            review.designs, key=lambda each: -(each.operator_delay_s or 0) - Timers(each.experiment).reaction_s
+            review.designs, key=lambda each: -(each.operator_delay_s or 0) - DesignTimers(each.experiment).reaction_s
         )
-        self._cells = [Schedule(*each, seeds.start, is_full=full_length) for each in product(designs, review.faults)]
-        self._waiting: list[Schedule | NormalDayJob] = [*self._missing_seeds()]
+        pairs = product(designs, review.faults)
+        self._cells = [CellSchedule(design, fault, seeds.start, is_full=full_length) for design, fault in pairs]
+        self._waiting: list[CellSchedule | NormalDayJob] = [*self._missing_seeds()]
         self._waiting += [NormalDayJob(design, review.normal_day_budget, seeds.start) for design in designs]
 
     def run(
-        self, pool: JobRunner[Schedule | NormalDayJob, FilledCell | NormalDay], progress: Callable[[int, int], None]
+        self, pool: JobRunner[CellSchedule | NormalDayJob, FilledCell | NormalDay], progress: Callable[[int, int], None]
     ) -> None:
         finished = total = 0
         while self._waiting:
@@ -141,7 +142,7 @@ class _Jobs:
             self._waiting = [*self._missing_seeds()]
         self.is_done = True
 
-    def _missing_seeds(self) -> Iterator[Schedule]:
+    def _missing_seeds(self) -> Iterator[CellSchedule]:
         """Yield the next seeds of each cell. Each counts as interrupted until its result comes."""
         for cell in self._cells:
             by_seed = self.filled[cell.design.name, cell.fault.name]
@@ -150,16 +151,16 @@ class _Jobs:
                 by_seed[seed] = _unknown(replace(cell, seed=seed), "The review was interrupted.")
                 yield replace(cell, seed=seed)
 
-    def _keep(self, job: Schedule | NormalDayJob, result: FilledCell | NormalDay | JobFailure) -> None:
+    def _keep(self, job: CellSchedule | NormalDayJob, result: FilledCell | NormalDay | JobFailure) -> None:
         self.has_errors |= isinstance(result, JobFailure)
         if isinstance(result, NormalDay):
             self.normal_days[job.design.name] = result
-        elif isinstance(job, Schedule):
+        elif isinstance(job, CellSchedule):
             filled = _unknown(job, result.reason) if isinstance(result, JobFailure) else result
             self.filled[job.design.name, job.fault.name][job.seed] = filled
 
 
-def _unknown(schedule: Schedule, why: str) -> FilledCell:
+def _unknown(schedule: CellSchedule, why: str) -> FilledCell:
     return FilledCell(empty_cell(schedule, Ruling(Verdict.UNKNOWN, why)))
 
 
@@ -167,7 +168,7 @@ def _row(review: Review, design: Design, jobs: _Jobs, folder: Path, number: int)
     """Return a design with all seeds of each cell, and save the experiment of each cell's worst seed."""
     seeds_by_fault = [list(jobs.filled[design.name, fault.name].values()) for fault in review.faults]
     normal_day = jobs.normal_days.get(design.name) or NormalDay.unmeasured(review.normal_day_budget)
-    subject = Timers(design.experiment).subject
+    subject = DesignTimers(design.experiment).subject
     cells = []
     for column, of_seeds in enumerate(seeds_by_fault, start=1):
         worst = of_all_seeds(of_seeds)

@@ -8,12 +8,12 @@ from chaosctl.analysis.metrics.demand import Slice
 from chaosctl.experiment.timeouts import TIMEOUTS_IN_A_ROW
 from chaosctl.recording.files.verdict_document import Verdict
 from chaosctl.search.review.document import DOWNTIME, Estimate, Harm, ReviewCell
-from chaosctl.search.review.outcome import Outcome
+from chaosctl.search.review.outcome import CellOutcome
 from chaosctl.search.review.rulings import Ruling, failed_checks, ruling_on
 from chaosctl.search.review.runs import run_of
-from chaosctl.search.review.schedule import Schedule
+from chaosctl.search.review.schedule import CellSchedule
 from chaosctl.search.review.year import severity
-from chaosctl.search.statistics import Bounds
+from chaosctl.search.statistics import ValueRange
 
 SEEDS_FOR_RANGE = 5
 """The median of all draws lies within the range of five with a probability of 94 %."""
@@ -32,7 +32,7 @@ class FilledCell(NamedTuple):
     """How many seeds the cell needs if none of them fails."""
 
 
-def fill_cell(schedule: Schedule) -> FilledCell:
+def fill_cell(schedule: CellSchedule) -> FilledCell:
     """Simulate one seed of a cell. Raises RunError or BadInput if a run cannot be carried out."""
     outcome, ruling = run_of(schedule)
     cell = empty_cell(schedule, ruling)
@@ -58,7 +58,7 @@ def fill_cell(schedule: Schedule) -> FilledCell:
     return FilledCell(cell, schedule.experiment_toml(), 1 if is_undecidable else _seeds_needed(outcome))
 
 
-def empty_cell(schedule: Schedule, ruling: Ruling) -> ReviewCell:
+def empty_cell(schedule: CellSchedule, ruling: Ruling) -> ReviewCell:
     """Return a cell without figures."""
     return {
         "design": schedule.design.name,
@@ -89,7 +89,7 @@ def empty_cell(schedule: Schedule, ruling: Ruling) -> ReviewCell:
     }
 
 
-def _harm_of(name: str, outcome: Outcome) -> Harm:
+def _harm_of(name: str, outcome: CellOutcome) -> Harm:
     worst = outcome.harms[name]
     all_regions = outcome.schedule.design.regions
     regions = [each for each in all_regions if outcome.downtime(Slice(region=each)).high >= worst.low]
@@ -99,14 +99,14 @@ def _harm_of(name: str, outcome: Outcome) -> Harm:
     return {"name": name, "seconds": _estimate_of(worst), "regions": regions, "grows": grows}
 
 
-def _estimate_of(value: Bounds) -> Estimate:
+def _estimate_of(value: ValueRange) -> Estimate:
     return {"low": round(value.low, 9), "high": None if math.isinf(value.high) else round(value.high, 9)}
 
 
 # Several seeds.
 
 
-def _seeds_needed(outcome: Outcome) -> int:
+def _seeds_needed(outcome: CellOutcome) -> int:
     """Another seed may draw a longer timeout, or a leader that the fault hits. An operator's delay is not drawn."""
     schedule, downtime = outcome.schedule, outcome.harms[DOWNTIME]
     timeout_s = schedule.timers.longest_timeout_s

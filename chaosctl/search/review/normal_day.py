@@ -13,7 +13,7 @@ from chaosctl.experiment.values import time_text
 from chaosctl.recording.files.verdict_document import ThresholdResult, Verdict
 from chaosctl.runner.runtimes.event_loop import EventBudgetError
 from chaosctl.runner.search_runs import record_in_memory
-from chaosctl.runner.subjects.timers import Timers
+from chaosctl.runner.subjects.timers import DesignTimers
 from chaosctl.search.review.document import DesignThreshold, WriteLatency
 from chaosctl.search.review.runs import MAX_EVENTS
 from chaosctl.search.review.schedule import BEFORE_S
@@ -47,7 +47,7 @@ class NormalDay(NamedTuple):
 def measure_normal_day(job: NormalDayJob) -> NormalDay:
     """Simulate the design. Its load begins only when it has a leader, because a normal day has no first election."""
     design = job.design
-    start_s = BEFORE_S + Timers(design.experiment).warm_up_s
+    start_s = BEFORE_S + DesignTimers(design.experiment).warm_up_s
     end_s = start_s + REQUESTS * len(design.regions) / design.rate
     data = deepcopy(design.data) | {"duration": time_text(end_s), "grace": "0s", "settle": "0s"}
     data.pop("expect", None)

@@ -15,15 +15,15 @@ from chaosctl.analysis.metrics.demand import Slice
 from chaosctl.analysis.metrics.outage_estimate import OutageEstimate
 from chaosctl.analysis.metrics.outages import outages_of
 from chaosctl.analysis.metrics.recovery_point import RecoveryPoint, SkippedTime, recovery_point_of
-from chaosctl.analysis.metrics.window import SIGMAS, Window
+from chaosctl.analysis.metrics.window import SIGMAS, SteadyWindow
 from chaosctl.analysis.verdict.inconclusive import coverage_gaps
 from chaosctl.analysis.verdict.permanent_damage import permanent_damage
 from chaosctl.recording.calls import workload_calls
 from chaosctl.runner.result import RunResult
 from chaosctl.search.review.document import DOWNTIME
-from chaosctl.search.review.schedule import Schedule
+from chaosctl.search.review.schedule import CellSchedule
 from chaosctl.search.review.year import CONVERGENCE
-from chaosctl.search.statistics import ALPHA, Bounds, signed_rank_p_value
+from chaosctl.search.statistics import ALPHA, ValueRange, signed_rank_p_value
 from chaosctl.support.units import NS_PER_S, S_PER_MINUTE, to_ns
 
 WAITS = ("in-doubt-time", CONVERGENCE, "lock-hold-time")
@@ -33,10 +33,10 @@ SLOWING_ALPHA = ALPHA / 50
 """The significance level of one cell, such that chance repeats a run in at most 5 % of the tables with 50 cells."""
 
 
-class Outcome:
+class CellOutcome:
     """The harms of one run, at the real length of its fault."""
 
-    def __init__(self, schedule: Schedule, run: RunResult) -> None:
+    def __init__(self, schedule: CellSchedule, run: RunResult) -> None:
         self.schedule = schedule
         self.verdict = run.verdict
         self.recording = run.recording
@@ -47,7 +47,7 @@ class Outcome:
         until_ns = self._start_ns + to_ns(schedule.length_s - schedule.timeout_s)
         # The real repair falls at another point of each timeout, so the recovery can differ by a whole one.
         self._recovery_doubt_s = schedule.timers.longest_timeout_s if schedule.skipped_s else 0
-        self.window = Window(run.recording, max(self._start_ns, until_ns - to_ns(schedule.window_s)), until_ns)
+        self.window = SteadyWindow(run.recording, max(self._start_ns, until_ns - to_ns(schedule.window_s)), until_ns)
 
     @cached_property
     def is_untouched(self) -> bool:
@@ -81,8 +81,8 @@ class Outcome:
     def _added_s(self) -> float:
         return self.schedule.skipped_s if self.is_conclusive else 0
 
-    def _proven(self, low: float, high: float) -> Bounds:
-        return Bounds(low, high if self.is_conclusive and not self.gaps else math.inf)
+    def _proven(self, low: float, high: float) -> ValueRange:
+        return ValueRange(low, high if self.is_conclusive and not self.gaps else math.inf)
 
     # Times.
 
@@ -96,20 +96,20 @@ class Outcome:
         return any(map(self.window.may_end_in, self._outages_of_regions()))
 
     @cached_property
-    def harms(self) -> dict[str, Bounds]:
+    def harms(self) -> dict[str, ValueRange]:
         """The downtime of the worst region, and the other waits."""
         return {DOWNTIME: self.worst_downtime(Slice()), **self.waits}
 
-    def worst_downtime(self, clients: Slice) -> Bounds:
+    def worst_downtime(self, clients: Slice) -> ValueRange:
         """Return the downtime of these clients in their worst region, unless they are selected by their place."""
         if clients.region or clients.side or clients.node:
             return self.downtime(clients)
         by_region = [self.downtime(clients._replace(region=region)) for region in self.schedule.design.regions]
-        return Bounds(max(each.low for each in by_region), max(each.high for each in by_region))
+        return ValueRange(max(each.low for each in by_region), max(each.high for each in by_region))
 
-    def downtime(self, clients: Slice) -> Bounds:
+    def downtime(self, clients: Slice) -> ValueRange:
         if self.is_untouched:
-            return Bounds(0, 0)
+            return ValueRange(0, 0)
         lows_s, highs_s = [0.0], []
         for outage in outages_of(self.recording).counted_for_slice(clients):
             low_s, high_s = outage.proven_s, math.inf if outage.is_open else outage.gap_s
@@ -122,7 +122,7 @@ class Outcome:
         return self._proven(max(lows_s), max(highs_s, default=math.inf))
 
     @cached_property
-    def waits(self) -> dict[str, Bounds]:
+    def waits(self) -> dict[str, ValueRange]:
         """The other waits of a transaction or of the budget. One that outlasts every reaction ends with the fault."""
         timers = self.schedule.timers
         in_budget = {threshold.metric for threshold in self.verdict.thresholds}
@@ -150,7 +150,7 @@ class Outcome:
         return recovery_point_of(self.recording, SkippedTime(steady, self._added_s))
 
     @property
-    def rpo_s(self) -> Bounds | None:
+    def rpo_s(self) -> ValueRange | None:
         """None if the workload cannot show a lost write."""
         return self._recovery_point and self._proven(self._recovery_point.low_s, self._recovery_point.high_s)
 
@@ -168,7 +168,7 @@ class Outcome:
         return weight
 
     @property
-    def bad_minutes(self) -> Bounds:
+    def bad_minutes(self) -> ValueRange:
         """The failed requests, divided by those of a minute. Those before the fault may have waited for a leader."""
         calls = [call for call in workload_calls(self.recording) if call.ended_ns > self._start_ns]
         failed_s = sum(self._weight(call.due_ns) for call in calls if not call.is_in_time) / self.schedule.design.rate
@@ -176,12 +176,12 @@ class Outcome:
         return self._proven(max(0, failed_s - error_s) / S_PER_MINUTE, (failed_s + error_s) / S_PER_MINUTE)
 
     @cached_property
-    def lost_writes(self) -> Bounds:
+    def lost_writes(self) -> ValueRange:
         losses = lost_writes(self.recording)
         weights = [self._weight(write.time_ns) for write in losses.writes]
         error = SIGMAS * math.sqrt(sum(weight * (weight - 1) for weight in weights))
         low = max(losses.lost_count, math.floor(sum(weights) - error))
         if self.loses_all_data or losses.perhaps_count is None or (losses.unidentified and self.schedule.saves_work):
-            return Bounds(low, math.inf)
+            return ValueRange(low, math.inf)
         perhaps = losses.perhaps_count * max(weights, default=self.schedule.design.rate / self.schedule.thin_rate)
         return self._proven(low, math.ceil(sum(weights) + losses.unidentified + error + perhaps))

@@ -8,8 +8,8 @@ from chaosctl.analysis.metrics.recovery_point import may_have_been_idle
 from chaosctl.analysis.verdict.thresholds import selection_of, threshold_of
 from chaosctl.recording.files.verdict_document import ThresholdResult, Verdict
 from chaosctl.search.review.document import DOWNTIME
-from chaosctl.search.review.outcome import Outcome
-from chaosctl.search.statistics import Bounds
+from chaosctl.search.review.outcome import CellOutcome
+from chaosctl.search.statistics import ValueRange
 from chaosctl.support.units import to_ns
 
 LOST_WRITES, RPO = "lost-writes", "rpo"
@@ -32,7 +32,7 @@ def worst_ruling(rulings: Iterable[Ruling]) -> Ruling:
     return next((each for each in doubts if each.result == worst), Ruling(Verdict.PASS))
 
 
-def rulings_of(outcome: Outcome) -> Iterator[Ruling]:
+def rulings_of(outcome: CellOutcome) -> Iterator[Ruling]:
     for gap in outcome.gaps:
         yield Ruling(Verdict.UNKNOWN, gap.reason, gap.advice.text if gap.advice else "")
     if any(fault.end_ns - fault.start_ns < to_ns(outcome.schedule.length_s) - 1 for fault in outcome.faults[:1]):
@@ -50,13 +50,13 @@ def rulings_of(outcome: Outcome) -> Iterator[Ruling]:
         yield Ruling(Verdict.UNKNOWN, why, "Raise workload.rate.", "workload.rate")
 
 
-def may_pass_by_luck(outcome: Outcome) -> bool:
+def may_pass_by_luck(outcome: CellOutcome) -> bool:
     """Return whether one lost write would fail the cell, and the fault may only have fallen between two writes."""
     limits = [each.max for each in outcome.verdict.thresholds if each.metric in (LOST_WRITES, RPO)]
     return not (limits and all(limits)) and not outcome.schedule.write_s and may_have_been_idle(outcome.recording)
 
 
-def failed_checks(outcome: Outcome) -> list[str]:
+def failed_checks(outcome: CellOutcome) -> list[str]:
     """Return the checks that fail. A limit waives some for the few writes that a run lost, but not for all of them."""
     names = [name for name, check in outcome.verdict.checks.items() if check.result == Verdict.FAIL]
     limits = [each for each in outcome.verdict.thresholds if each.metric in (LOST_WRITES, RPO) and each.max]
@@ -65,7 +65,7 @@ def failed_checks(outcome: Outcome) -> list[str]:
     return names
 
 
-def ruling_on(judged: ThresholdResult, outcome: Outcome) -> Ruling:
+def ruling_on(judged: ThresholdResult, outcome: CellOutcome) -> Ruling:
     """Return what the run's own result for a threshold means at the real length and rate."""
     name = judged.text or judged.metric
     value = _real_value(judged, outcome)
@@ -82,7 +82,7 @@ def ruling_on(judged: ThresholdResult, outcome: Outcome) -> Ruling:
     return Ruling(Verdict.PASS)
 
 
-def _real_value(judged: ThresholdResult, outcome: Outcome) -> Bounds | None:
+def _real_value(judged: ThresholdResult, outcome: CellOutcome) -> ValueRange | None:
     """Return the value that a threshold limits, or None if a run that saves work cannot show it."""
     if judged.phase != "all" or judged.fault or judged.type or judged.value is None:
         return None
@@ -91,5 +91,5 @@ def _real_value(judged: ThresholdResult, outcome: Outcome) -> Bounds | None:
     if any((judged.side, judged.region, judged.f)):
         return None
     if judged.metric in (LOST_WRITES, RPO) and outcome.loses_all_data:
-        return Bounds(math.inf, math.inf)
+        return ValueRange(math.inf, math.inf)
     return {**outcome.waits, LOST_WRITES: outcome.lost_writes, RPO: outcome.rpo_s}.get(judged.metric)

@@ -13,10 +13,10 @@ from chaosctl.recording.events import events_of
 from chaosctl.recording.files.verdict_document import Verdict
 from chaosctl.runner.runtimes.event_loop import EventBudgetError
 from chaosctl.runner.search_runs import record_in_memory, simulate_once
-from chaosctl.runner.subjects.timers import Timer
-from chaosctl.search.review.outcome import Outcome
+from chaosctl.runner.subjects.timers import KeyedTime
+from chaosctl.search.review.outcome import CellOutcome
 from chaosctl.search.review.rulings import Ruling, may_pass_by_luck, rulings_of, worst_ruling
-from chaosctl.search.review.schedule import AFTER_S, BEFORE_S, Schedule
+from chaosctl.search.review.schedule import AFTER_S, BEFORE_S, CellSchedule
 from chaosctl.search.seed_job import budgeted_plan
 from chaosctl.support.errors import BadInput
 
@@ -27,7 +27,7 @@ NOISY_WINDOWS = 4
 """Four times the rise, in four times as many requests, stands out eight times as far from noisy latencies."""
 
 
-def run_of(schedule: Schedule) -> tuple[Outcome | None, Ruling]:
+def run_of(schedule: CellSchedule) -> tuple[CellOutcome | None, Ruling]:
     """Return the outcome of a seed and its ruling. There is no outcome if even a short run exceeds the budget."""
     max_events = None if schedule.is_full else MAX_EVENTS
     try:
@@ -51,18 +51,18 @@ def run_of(schedule: Schedule) -> tuple[Outcome | None, Ruling]:
             outcome = _simulate(replace(outcome.schedule, write_s=aim[0], trigger=aim[1]), max_events)
     except (EventBudgetError, BadInput) as error:
         ruling = worst_ruling(rulings_of(outcome))
-        too_long = _too_long(schedule, [Timer(schedule.fault.duration_s, "faults.duration")], error)
+        too_long = _too_long(schedule, [KeyedTime(schedule.fault.duration_s, "faults.duration")], error)
         return outcome, worst_ruling([too_long._replace(why=f"{ruling.why} {too_long.why}"), ruling])
     return outcome, worst_ruling(rulings_of(outcome))
 
 
-def _is_too_thin(outcome: Outcome) -> bool:
+def _is_too_thin(outcome: CellOutcome) -> bool:
     """Return whether the full rate may resolve a doubt, because it narrows all bounds."""
     is_unknown = worst_ruling(rulings_of(outcome)).result == Verdict.UNKNOWN
     return is_unknown and outcome.schedule.is_thin and outcome.is_conclusive
 
 
-def _needs_whole_fault(outcome: Outcome) -> bool:
+def _needs_whole_fault(outcome: CellOutcome) -> bool:
     """A cell that fails needs the whole fault only for its figures. No length helps a run that has tested nothing."""
     rulings = list(rulings_of(outcome))
     if outcome.gaps or (outcome.is_conclusive and worst_ruling(rulings).result == Verdict.FAIL):
@@ -70,11 +70,11 @@ def _needs_whole_fault(outcome: Outcome) -> bool:
     return any(ruling.needs_whole_fault for ruling in rulings)
 
 
-def _simulate(schedule: Schedule, max_events: int | None) -> Outcome:
-    return Outcome(schedule, simulate_once(budgeted_plan(schedule.experiment_toml(), schedule.seed, max_events)))
+def _simulate(schedule: CellSchedule, max_events: int | None) -> CellOutcome:
+    return CellOutcome(schedule, simulate_once(budgeted_plan(schedule.experiment_toml(), schedule.seed, max_events)))
 
 
-def _aimed(schedule: Schedule, max_events: int | None) -> Schedule:
+def _aimed(schedule: CellSchedule, max_events: int | None) -> CellSchedule:
     """Let the fault catch a transaction halfway. Under real load it always would, but not at a review's low rate."""
     keys = schedule.fault_keys
     if schedule.timers.subject.pattern.vulnerable_step is None or keys is None or "when" in keys:
@@ -90,7 +90,7 @@ def _aimed(schedule: Schedule, max_events: int | None) -> Schedule:
     return replace(schedule, trigger=trigger, due_s=last_s - BEFORE_S / 2 if last_s and is_rare else None)
 
 
-def _with_operator(schedule: Schedule, max_events: int | None) -> Outcome:
+def _with_operator(schedule: CellSchedule, max_events: int | None) -> CellOutcome:
     """Return the run in which the operator, if a region is still down, sends the first command that a node accepts."""
     delay_s = schedule.design.operator_delay_s
     if delay_s is None or delay_s >= schedule.fault.duration_s:
@@ -108,9 +108,9 @@ def _with_operator(schedule: Schedule, max_events: int | None) -> Outcome:
     return look if look.schedule.length_s == schedule.length_s else _simulate(schedule, max_events)
 
 
-def _too_long(schedule: Schedule, other_times: list[Timer], error: Exception) -> Ruling:
+def _too_long(schedule: CellSchedule, other_times: list[KeyedTime], error: Exception) -> Ruling:
     """Name the times that decide the size of a run. The design is valid, so only that size can be bad input."""
-    operator = Timer(min(schedule.design.operator_delay_s or 0, schedule.fault.duration_s), "system.operator_delay")
+    operator = KeyedTime(min(schedule.design.operator_delay_s or 0, schedule.fault.duration_s), "system.operator_delay")
     longest = max([*schedule.timers.all, operator, *other_times])
     cause = f"because {longest.key} is {duration_text(longest.seconds)}"
     if isinstance(error, BadInput):

@@ -20,7 +20,7 @@ from chaosctl.experiment.values import TomlTable, duration_text, time_text
 from chaosctl.faults.fault import Fault
 from chaosctl.node.pattern import OutageCommand
 from chaosctl.recording.spans import merge_spans
-from chaosctl.runner.subjects.timers import Timers
+from chaosctl.runner.subjects.timers import DesignTimers
 from chaosctl.search.seed_job import load_fault
 from chaosctl.support.text import safe_name
 
@@ -38,7 +38,7 @@ REQUESTS_PER_LIMIT = 16
 
 
 @dataclass(frozen=True)
-class Schedule:
+class CellSchedule:
     """One design under one fault with one seed. Times count from the start of the run."""
 
     design: Design
@@ -71,8 +71,8 @@ class Schedule:
         return load_fault(self.design.data, self.fault_keys) if self.fault_keys else None
 
     @cached_property
-    def timers(self) -> Timers:
-        return Timers(self.design.experiment, self.injected.time_shift_s() if self.injected else 0)
+    def timers(self) -> DesignTimers:
+        return DesignTimers(self.design.experiment, self.injected.time_shift_s() if self.injected else 0)
 
     @property
     def timeout_s(self) -> float:

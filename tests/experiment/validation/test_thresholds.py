@@ -158,7 +158,8 @@ def test_threshold_loads_exactly_if_a_run_measures_its_metric(pattern, options, 
     with pytest.raises(BadInput) as error:
         load(f"{text}expect.thresholds = {[f'{name} >= 0' for name in metrics]}", catalogue())
     rejected = {diagnostic.what.split()[0] for diagnostic in error.value.diagnostics}
-    assert set(metrics) - rejected == set(simulate(text, seed=1).finished.metrics)
+    only_on_demand = {"rpo"}
+    assert set(metrics) - rejected - only_on_demand == set(simulate(text, seed=1).finished.metrics)
 
 
 @pytest.mark.rows(quick=1)

@@ -7,7 +7,7 @@ import pytest
 from chaosctl.experiment.model import Threshold
 from chaosctl.experiment.review import YearlyFault, two_faults_s
 from chaosctl.search.review.year import year_of
-from tests.reports.searches.test_review import at_least, cell_of, exactly, harm
+from tests.reports.searches.review_cells import at_least, cell_of, exactly, harm
 
 YEAR_MINUTES = 525_960
 FOUR_NINES = Threshold(metric="availability", min=0.9999)

@@ -116,7 +116,7 @@ def test_the_operations_decide_the_workload_and_its_checks(operations, workload,
 def test_own_faults_get_the_checks_of_the_default_plan_with_every_promise(workload, leader):
     operations = ""
     for name, arguments in INTERFACES[workload].arguments_by_operation.items():
-        path = "".join(f"/{{{argument}}}" for argument in arguments)
+        path = "".join(f"/{{{argument}}}" for argument in arguments if argument != "version")
         operations += f'{name} = {{ post = "/{name}{path}" }}\n'
 
     def checks_with(lines):
