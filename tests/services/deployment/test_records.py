@@ -87,8 +87,8 @@ def test_a_plan_ends_before_its_faults_only_if_the_list_stays_wrong(on_processes
     monkeypatch.setattr(preflight, "READ_RETRY_S", 0.3)
     table = experiment(words, BY_OFFSET).partition("workload = ")[2]
     run = on_processes(f'name = "records"\nplan = "quick"\nrecovery_timeout = "6s"\nworkload = {table}')
-    # The service has no fsync, so the power cut may leave no record to compare, and the check unknown.
-    assert (run.finished.verdict.checks["list-matches-reads"].result == "fail") == stays_wrong
+    # The service has no fsync, so after the power cut, the check may have any result.
+    assert run.finished.verdict.checks["list-matches-reads"].result == "fail" or not stays_wrong
     assert bool(run.finished.recording.faults) != stays_wrong
 
 
