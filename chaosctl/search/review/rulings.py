@@ -39,7 +39,7 @@ def rulings_of(outcome: CellOutcome) -> Iterator[Ruling]:
         why = "The fault began too late to last for its whole duration."
         yield Ruling(Verdict.UNKNOWN, why, "Raise workload.rate.", "workload.rate")
     if not outcome.is_conclusive:
-        why = "The start of the fault does not show what its rest does."
+        why = "The system was not steady when the run ended the fault, so the run cannot stand for the whole fault."
         yield Ruling(Verdict.UNKNOWN, why, needs_whole_fault=True)
     for name, check in outcome.verdict.checks.items():
         yield Ruling(check.result, f"{name}: {check.claim}", check.advice)

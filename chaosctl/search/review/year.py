@@ -88,7 +88,7 @@ def _judge(threshold: Threshold, availability: Estimate, undecided: Sequence[str
     elif undecided:
         result, why = "unknown", f"{threshold.text} depends on {undecided[0]}, which is unknown."
     elif low < minimum or high > maximum:
-        advice = "--full-length narrows them, unless the seeds differ."
+        advice = "Narrow them with --full-length. That does not help if they come from differences between seeds."
         result, why = "unknown", f"The limit of {threshold.text} lies within the bounds of the year. {advice}"
     else:
         result, why = "pass", ""
