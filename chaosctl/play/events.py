@@ -10,7 +10,7 @@ from contextlib import suppress
 from operator import attrgetter
 from typing import NamedTuple
 
-from chaosctl.analysis.facts.transactions import branches_of
+from chaosctl.analysis.facts.transactions.transactions import branches_of
 from chaosctl.node.event import LEADER_CONFIRMED, LEADER_SILENT, LOG_ENTRY
 from chaosctl.node.messages import RUNNER
 from chaosctl.play.items import Item, plain_item

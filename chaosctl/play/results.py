@@ -12,7 +12,7 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
-from chaosctl.analysis.facts.chosen_values import first_choices
+from chaosctl.analysis.facts.consensus.chosen_values import first_choices
 from chaosctl.analysis.metrics import measure_all
 from chaosctl.analysis.metrics.demand import demand_of
 from chaosctl.node.challenge import CardLine, Played, TablesByName

@@ -4,14 +4,14 @@ Clients abandon the lock that is held when a node crashes, pauses or runs an act
 lose the timer of its lease. They abandon one more after the load. During a network fault they abandon none, because two
 sides can grant a lock twice only while it is free.
 
-`analysis/facts/leases.py` judges how long they had to wait.
+`analysis/facts/data/leases.py` judges how long they had to wait.
 """
 
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from itertools import cycle
 
-from chaosctl.analysis.facts.leases import MAX_EXTENSION_NS, lingering_ns
+from chaosctl.analysis.facts.data.leases import MAX_EXTENSION_NS, lingering_ns
 from chaosctl.faults.node_faults import Crash, Operator, Pause
 from chaosctl.faults.row import FaultRow
 from chaosctl.recording.event_types.runner import NotTried

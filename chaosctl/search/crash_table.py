@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from chaosctl.analysis.facts.transactions import branches_of
+from chaosctl.analysis.facts.transactions.transactions import branches_of
 from chaosctl.experiment.load import load
 from chaosctl.experiment.suggestions import join_names
 from chaosctl.experiment.values import toml_assignments

@@ -24,7 +24,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from time import monotonic
 
-from chaosctl.analysis.facts.phases import Phases
+from chaosctl.analysis.facts.run.phases import Phases
 from chaosctl.analysis.findings.blame import blame_of
 from chaosctl.experiment.fault_table import FaultTable, fault_names
 from chaosctl.experiment.guarantees import why_loss_is_allowed

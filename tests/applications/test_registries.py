@@ -1,6 +1,6 @@
 """The core knows some things of applications only by name. These names must stay right."""
 
-from chaosctl.analysis.facts.trials import has_ended_trial, has_warmed_up
+from chaosctl.analysis.facts.run.trials import has_ended_trial, has_warmed_up
 from chaosctl.applications.records.events import TrialEnded, WarmedUp
 from tests.analysis.metrics.run_builder import RunBuilder
 from tests.analysis.verdict.judging import assert_documented_and_unknown_without_data

@@ -6,8 +6,8 @@ from typing import get_args
 
 import pytest
 
-from chaosctl.analysis.facts.error_responses import is_error_response
-from chaosctl.analysis.facts.stages import stage_at
+from chaosctl.analysis.facts.requests.error_responses import is_error_response
+from chaosctl.analysis.facts.run.stages import stage_at
 from chaosctl.recording.calls import workload_calls
 from chaosctl.recording.event_types.runner import Stage, StageBegan
 from chaosctl.recording.events import events_of

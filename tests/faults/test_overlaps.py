@@ -7,7 +7,7 @@ from itertools import product
 
 import pytest
 
-from chaosctl.analysis.facts.phases import Phases
+from chaosctl.analysis.facts.run.phases import Phases
 from chaosctl.recording.calls import calls_of
 from chaosctl.support.units import NS_PER_MS
 

@@ -6,7 +6,7 @@ half of the capacity clears in 4 s. A pattern may need three times as long, sinc
 
 import pytest
 
-from chaosctl.analysis.facts.overloads import saturated_spans
+from chaosctl.analysis.facts.requests.overloads import saturated_spans
 from chaosctl.patterns import PATTERNS, load_pattern
 from chaosctl.support.units import NS_PER_S
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from chaosctl.analysis.facts.drains import drains_of, refused_connection_count
-from chaosctl.analysis.facts.node_lifetimes import own_exits
+from chaosctl.analysis.facts.requests.drains import drains_of, refused_connection_count
+from chaosctl.analysis.facts.run.node_lifetimes import own_exits
 from chaosctl.analysis.verdict.thresholds import judge_thresholds
 from chaosctl.experiment.model import Threshold
 from chaosctl.reports.details.limits import untested

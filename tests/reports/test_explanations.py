@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from chaosctl.analysis.facts.handovers import failed_handovers
+from chaosctl.analysis.facts.consensus.handovers import failed_handovers
 from chaosctl.analysis.findings.blame import blame_of
 from chaosctl.reports.details.failed_requests import costly_default, reasons_by_phase
 from chaosctl.reports.timeline.facts import facts_of

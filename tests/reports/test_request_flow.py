@@ -11,7 +11,7 @@ import re
 
 import pytest
 
-from chaosctl.analysis.facts.request_flow import request_flow
+from chaosctl.analysis.facts.requests.request_flow import request_flow
 from chaosctl.reports.html import page
 from chaosctl.reports.sequence.diagram import ROWS
 from chaosctl.reports.sequence.request import diagram_of_request

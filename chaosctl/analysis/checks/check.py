@@ -21,7 +21,7 @@ from enum import Enum, auto
 import msgspec
 
 from chaosctl.analysis.checks.needs import Need
-from chaosctl.analysis.facts.node_lifetimes import nodes_with_disk_loss
+from chaosctl.analysis.facts.run.node_lifetimes import nodes_with_disk_loss
 from chaosctl.analysis.findings.result import Anomaly, CheckResult, Rank, untested
 from chaosctl.recording.recording import Recording
 from chaosctl.support.errors import BadInput

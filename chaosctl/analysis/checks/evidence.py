@@ -12,9 +12,9 @@ from typing import Any, TypedDict, Unpack
 from msgspec.structs import replace
 
 from chaosctl.analysis.checks.linearizability.models import OPERATIONS_WITH_RESULT
-from chaosctl.analysis.facts.registers import is_key_value_pair
-from chaosctl.analysis.facts.tombstones import TOMBSTONE
-from chaosctl.analysis.facts.values import hashable, to_json
+from chaosctl.analysis.facts.data.registers import is_key_value_pair
+from chaosctl.analysis.facts.data.tombstones import TOMBSTONE
+from chaosctl.analysis.facts.data.values import hashable, to_json
 from chaosctl.analysis.findings.result import Evidence
 from chaosctl.recording.calls import Call
 from chaosctl.recording.event_types import RecordedEvent

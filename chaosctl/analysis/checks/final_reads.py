@@ -17,7 +17,7 @@ import dataclasses
 from msgspec.structs import replace
 
 from chaosctl.analysis.checks.evidence import count_text
-from chaosctl.analysis.facts.damaged_files import damaged_nodes
+from chaosctl.analysis.facts.run.damaged_files import damaged_nodes
 from chaosctl.analysis.facts.visibility import visibility_of
 from chaosctl.analysis.facts.visibility.accesses import missed_by_final_reads
 from chaosctl.analysis.facts.visibility.unread import held_by_unread_nodes

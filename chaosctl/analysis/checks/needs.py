@@ -12,7 +12,7 @@ need, so a file that names such a check is an error.
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Protocol
 
-from chaosctl.analysis.facts.named_leaders import named_leaders
+from chaosctl.analysis.facts.consensus.named_leaders import named_leaders
 from chaosctl.analysis.findings.advice import not_applicable, too_few_operations, unmatched_responses_clause
 from chaosctl.analysis.findings.result import CheckResult, untested
 from chaosctl.recording.events import was_emitted

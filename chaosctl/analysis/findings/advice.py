@@ -17,9 +17,9 @@ from collections.abc import Sequence
 
 from msgspec.structs import asdict
 
-from chaosctl.analysis.facts.leadership import leader_at, terms_of
-from chaosctl.analysis.facts.overloads import overloads_of
-from chaosctl.analysis.facts.phases import fault_periods
+from chaosctl.analysis.facts.consensus.leadership import leader_at, terms_of
+from chaosctl.analysis.facts.requests.overloads import overloads_of
+from chaosctl.analysis.facts.run.phases import fault_periods
 from chaosctl.analysis.findings.inconclusive_reason import CoverageGap
 from chaosctl.analysis.findings.result import Advice, CheckResult, Verdict, untested
 from chaosctl.analysis.metrics.demand import demand_of

@@ -24,10 +24,10 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from chaosctl.analysis.facts.effects import EffectsVanished, final_reading, final_traces
-from chaosctl.analysis.facts.phases import FaultPeriod, Phases
-from chaosctl.analysis.facts.request_flow import first_request
-from chaosctl.analysis.facts.steps import last_restart_before, recorded_steps
+from chaosctl.analysis.facts.requests.request_flow import first_request
+from chaosctl.analysis.facts.run.phases import FaultPeriod, Phases
+from chaosctl.analysis.facts.run.steps import last_restart_before, recorded_steps
+from chaosctl.analysis.facts.transactions.effects import EffectsVanished, final_reading, final_traces
 from chaosctl.analysis.facts.visibility import visibility_of
 from chaosctl.analysis.findings.gravity import Gravity, by_gravity, gravity_of, violated_by_ns
 from chaosctl.analysis.findings.losses import (

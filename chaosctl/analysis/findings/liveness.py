@@ -28,11 +28,11 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from chaosctl.analysis.facts.backlogs import is_backlog_draining
-from chaosctl.analysis.facts.damaged_files import damaged_nodes
-from chaosctl.analysis.facts.node_lifetimes import downtimes_of, nodes_down_at
-from chaosctl.analysis.facts.overloads import saturated_spans
-from chaosctl.analysis.facts.phases import fault_periods
+from chaosctl.analysis.facts.requests.overloads import saturated_spans
+from chaosctl.analysis.facts.run.damaged_files import damaged_nodes
+from chaosctl.analysis.facts.run.node_lifetimes import downtimes_of, nodes_down_at
+from chaosctl.analysis.facts.run.phases import fault_periods
+from chaosctl.analysis.facts.transactions.backlogs import is_backlog_draining
 from chaosctl.analysis.findings.advice import capacity_advice, load_key, short_timeouts_gap
 from chaosctl.analysis.findings.busy_machine import describe_busy_machine, time_lost_ns
 from chaosctl.analysis.findings.inconclusive_reason import CoverageGap

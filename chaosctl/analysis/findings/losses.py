@@ -16,9 +16,9 @@ from collections.abc import Hashable, Iterator, Sequence
 from operator import attrgetter
 from typing import NamedTuple
 
-from chaosctl.analysis.facts.phases import FaultPeriod, Phases
-from chaosctl.analysis.facts.steps import recorded_steps
-from chaosctl.analysis.facts.values import hashable_set
+from chaosctl.analysis.facts.data.values import hashable_set
+from chaosctl.analysis.facts.run.phases import FaultPeriod, Phases
+from chaosctl.analysis.facts.run.steps import recorded_steps
 from chaosctl.analysis.facts.visibility import visibility_of
 from chaosctl.analysis.facts.visibility.accesses import Read, Write, kept_somewhere
 from chaosctl.recording.calls import Call

@@ -7,8 +7,8 @@ for a plan (`search/repeats/step_control.py`), and reports must word it as no mo
 
 from typing import NamedTuple
 
-from chaosctl.analysis.facts.deletes import may_read_stale
-from chaosctl.analysis.facts.steps import last_restart_before, recorded_steps
+from chaosctl.analysis.facts.data.deletes import may_read_stale
+from chaosctl.analysis.facts.run.steps import last_restart_before, recorded_steps
 from chaosctl.analysis.findings.blame import Case, Faults, cited_case
 from chaosctl.analysis.findings.gravity import violated_by_ns
 from chaosctl.analysis.findings.losses import active_faults, are_one_cause, candidates_between

@@ -11,16 +11,16 @@ Which signs of an overload count depends on the run:
     any recorded queue, a backlog, lock conflicts   at the default rate                     `why_overloaded`
     late answers without any fault                  at the default rate, or for a service   `why_fails_without_faults`
 
-Only the queue of a simulated node is recorded (`facts/overloads.py`). An experiment may fill it on purpose, and can
-still pass if the system recovers while clients send. The limit of a disk, a link, a lock or a service shows only in the
-answers.
+Only the queue of a simulated node is recorded (`facts/requests/overloads.py`). An experiment may fill it on purpose,
+and can still pass if the system recovers while clients send. The limit of a disk, a link, a lock or a service shows
+only in the answers.
 """
 
 from collections import Counter
 from statistics import correlation, linear_regression, mean
 
-from chaosctl.analysis.facts.overloads import overloads_of
-from chaosctl.analysis.facts.transactions import without_lock_conflicts
+from chaosctl.analysis.facts.requests.overloads import overloads_of
+from chaosctl.analysis.facts.transactions.transactions import without_lock_conflicts
 from chaosctl.analysis.findings.advice import capacity_advice, error_text, load_key, timeout_advice
 from chaosctl.analysis.findings.inconclusive_reason import CoverageGap
 from chaosctl.analysis.findings.result import Advice, Reason

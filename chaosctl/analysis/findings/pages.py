@@ -5,7 +5,7 @@ from chaosctl.recording.recording import Recording
 
 
 def only_first_page(recording: Recording, why: str) -> CheckResult:
-    """Return an unknown result with this reason. `facts/pages.py` decides when it applies."""
+    """Return an unknown result with this reason. `facts/data/pages.py` decides when it applies."""
     operation = "list" if recording.info.data_type == "records" else "read"
     if recording.info.service.paging == "next":
         correction = (

@@ -5,7 +5,7 @@ After an upgrade, that may be the new way to say that no value exists. From Grap
 without it, unless they are unclear too.
 """
 
-from chaosctl.analysis.facts.values import hashable
+from chaosctl.analysis.facts.data.values import hashable
 from chaosctl.analysis.findings.advice import MAX_ERROR_CHARS
 from chaosctl.analysis.findings.inconclusive_reason import CoverageGap
 from chaosctl.analysis.findings.result import Advice

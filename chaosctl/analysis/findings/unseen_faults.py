@@ -15,8 +15,8 @@ from bisect import bisect_left
 from collections.abc import Iterator, Sequence
 from operator import attrgetter
 
-from chaosctl.analysis.facts.leadership import leader_at, terms_of
-from chaosctl.analysis.facts.phases import FaultPeriod, Phases
+from chaosctl.analysis.facts.consensus.leadership import leader_at, terms_of
+from chaosctl.analysis.facts.run.phases import FaultPeriod, Phases
 from chaosctl.analysis.metrics.demand import Demand, demand_of
 from chaosctl.node.event import LEADER_ANSWER, LEADER_CONFIRMED, LEADER_SILENT
 from chaosctl.recording.calls import Call, calls_of

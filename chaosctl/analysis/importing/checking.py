@@ -18,7 +18,7 @@ from chaosctl.analysis.checks import OBJECT_CHECKS, QUEUE_CHECKS
 from chaosctl.analysis.checks.consistency.objects import split_by_key
 from chaosctl.analysis.checks.evidence import count_text, value_text
 from chaosctl.analysis.checks.linearizability.models import Mutex, ReentrantMutex, Register
-from chaosctl.analysis.facts.balances import opening_balances
+from chaosctl.analysis.facts.transactions.balances import opening_balances
 from chaosctl.analysis.findings.result import CheckResult, Verdict, untested
 from chaosctl.analysis.importing.data_types import BANK_CHECKS, DATA_TYPES, HISTORY_CHECKS
 from chaosctl.analysis.importing.formats import ImportedHistory, import_history

@@ -26,7 +26,7 @@ from chaosctl.analysis.checks.linearizability.models import (
     ReentrantMutex,
     Register,
 )
-from chaosctl.analysis.facts.micro_ops import READS, WRITES
+from chaosctl.analysis.facts.data.micro_ops import READS, WRITES
 from chaosctl.analysis.importing import shapes
 from chaosctl.recording.calls import Call
 from chaosctl.recording.recording import Recording

@@ -16,7 +16,7 @@ from dataclasses import dataclass, field, replace
 from itertools import pairwise
 from typing import Any, NamedTuple
 
-from chaosctl.analysis.facts.micro_ops import MICRO_OP_LENGTH, READS, WRITES
+from chaosctl.analysis.facts.data.micro_ops import MICRO_OP_LENGTH, READS, WRITES
 from chaosctl.faults.row import FaultPhase, FaultRow, ForeignFault
 from chaosctl.recording.records import Operation
 from chaosctl.support.text import shorten

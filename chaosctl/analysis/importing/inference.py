@@ -17,9 +17,9 @@ import msgspec
 from chaosctl.analysis.checks.consistency.objects import arguments_look_keyed, fits_model, has_keys, values_name_mutexes
 from chaosctl.analysis.checks.evidence import value_text
 from chaosctl.analysis.checks.linearizability.models import Model, MultiRegister, Mutex, OwnerAwareMutex
-from chaosctl.analysis.facts.micro_ops import MICRO_OP_LENGTH, READS
-from chaosctl.analysis.facts.registers import is_key_value_pair
-from chaosctl.analysis.facts.values import hashable
+from chaosctl.analysis.facts.data.micro_ops import MICRO_OP_LENGTH, READS
+from chaosctl.analysis.facts.data.registers import is_key_value_pair
+from chaosctl.analysis.facts.data.values import hashable
 from chaosctl.analysis.importing.data_types import DATA_TYPES, choose_data_type
 from chaosctl.analysis.importing.formats import TOO_DEEP_MESSAGE, ImportedHistory, is_too_deep
 from chaosctl.analysis.importing.shapes import with_writes_as_adds, writes_add_to_set

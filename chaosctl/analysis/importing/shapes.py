@@ -18,7 +18,7 @@ from msgspec import structs
 from chaosctl.analysis.checks.consistency.objects import arguments_look_keyed, fits_model
 from chaosctl.analysis.checks.evidence import value_text
 from chaosctl.analysis.checks.linearizability.models import MultiRegister
-from chaosctl.analysis.facts.micro_ops import MICRO_OP_LENGTH, READS
+from chaosctl.analysis.facts.data.micro_ops import MICRO_OP_LENGTH, READS
 from chaosctl.recording.calls import Call, calls_of
 from chaosctl.recording.recording import Recording
 from chaosctl.recording.records import Operation

@@ -7,8 +7,8 @@ every 100 ms, and a sample counts for the phase in which its middle lies.
 from collections import defaultdict
 from collections.abc import Callable, Sequence
 
-from chaosctl.analysis.facts.overloads import overloads_of
-from chaosctl.analysis.facts.phases import PhaseName
+from chaosctl.analysis.facts.requests.overloads import overloads_of
+from chaosctl.analysis.facts.run.phases import PhaseName
 from chaosctl.analysis.metrics.demand import revision_for_probed_writes
 from chaosctl.analysis.metrics.metric import Interval, Metric, Observed
 from chaosctl.analysis.metrics.needs import CPU

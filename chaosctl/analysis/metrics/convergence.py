@@ -14,7 +14,7 @@ from collections.abc import Hashable
 from operator import attrgetter, itemgetter
 from typing import NamedTuple
 
-from chaosctl.analysis.facts.registers import stored_name
+from chaosctl.analysis.facts.data.registers import stored_name
 from chaosctl.analysis.facts.visibility import visibility_of
 from chaosctl.analysis.facts.visibility.accesses import Read, Write, missed_by_final_reads
 from chaosctl.analysis.metrics.consistency import WITH_CONCURRENT_READS

@@ -1,6 +1,6 @@
 """What a graceful shutdown of a real program costs the requests that it is working on."""
 
-from chaosctl.analysis.facts.drains import drains_of
+from chaosctl.analysis.facts.requests.drains import drains_of
 from chaosctl.analysis.metrics.metric import Metric, Observed
 from chaosctl.analysis.metrics.needs import CLIENTS, FAULT, SERVICE
 from chaosctl.recording.files.measurements import MeasuredValue

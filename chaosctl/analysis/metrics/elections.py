@@ -1,7 +1,7 @@
 """Leadership as the nodes reported it: elections, times with two leaders, and what old leaders wrote.
 
-Here, a *term* is the time in which one node considered itself the leader (`facts/leadership.py`). Terms can overlap:
-a leader that is partitioned off does not learn at once that the others have elected a new one.
+Here, a *term* is the time in which one node considered itself the leader (`facts/consensus/leadership.py`). Terms can
+overlap: a leader that is partitioned off does not learn at once that the others have elected a new one.
 
 A *fencing token* is a number that grows with each new leader, and that the leader sends with every write. A resource
 that remembers the highest token can refuse a leader that has been replaced and does not know it yet (M. Kleppmann, "How
@@ -12,13 +12,13 @@ from bisect import bisect_right
 from itertools import product
 from operator import attrgetter
 
-from chaosctl.analysis.facts.leadership import (
+from chaosctl.analysis.facts.consensus.leadership import (
     leader_counts_between,
     leader_failures,
     overlaps_of,
     successor_terms,
 )
-from chaosctl.analysis.facts.phases import ALL, FAULTS
+from chaosctl.analysis.facts.run.phases import ALL, FAULTS
 from chaosctl.analysis.metrics.failover import with_polling_precision
 from chaosctl.analysis.metrics.metric import (
     PHASES,

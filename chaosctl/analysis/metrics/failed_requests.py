@@ -18,7 +18,7 @@ from typing import Literal, NamedTuple
 
 import msgspec
 
-from chaosctl.analysis.facts.phases import ALL, PhaseName
+from chaosctl.analysis.facts.run.phases import ALL, PhaseName
 from chaosctl.analysis.metrics.demand import Sample, Slice, calls_in, demand_of, share_in_time, total_weight
 from chaosctl.recording.calls import Call
 from chaosctl.recording.recording import Recording, RunInfo

@@ -15,7 +15,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from operator import attrgetter
 from typing import NamedTuple
 
-from chaosctl.analysis.facts.leadership import (
+from chaosctl.analysis.facts.consensus.leadership import (
     LeaderTerm,
     leader_at,
     leader_failures,
@@ -23,8 +23,8 @@ from chaosctl.analysis.facts.leadership import (
     polling_precision_ns,
     terms_of,
 )
-from chaosctl.analysis.facts.phases import FaultPeriod
-from chaosctl.analysis.facts.quorums import quorum_at
+from chaosctl.analysis.facts.consensus.quorums import quorum_at
+from chaosctl.analysis.facts.run.phases import FaultPeriod
 from chaosctl.analysis.metrics.failure_detectors import crash_detections
 from chaosctl.analysis.metrics.fault_onset import onset_of
 from chaosctl.analysis.metrics.metric import (

@@ -11,8 +11,8 @@ from collections.abc import Iterator
 from math import inf
 from typing import NamedTuple
 
-from chaosctl.analysis.facts.phases import PhaseName
-from chaosctl.analysis.facts.suspicions import watches_of
+from chaosctl.analysis.facts.consensus.suspicions import watches_of
+from chaosctl.analysis.facts.run.phases import PhaseName
 from chaosctl.analysis.metrics.metric import PHASES, Interval, Metric, Observed
 from chaosctl.analysis.metrics.needs import PATTERN, AnyOf
 from chaosctl.recording.files.measurements import MeasuredValue

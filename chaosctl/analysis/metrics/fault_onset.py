@@ -10,8 +10,8 @@ Nothing shows that the onset was later than the launch. A primary that replicate
 writes after a command has isolated it.
 """
 
-from chaosctl.analysis.facts.leadership import leader_at, silent_since_ns
-from chaosctl.analysis.facts.phases import FaultPeriod
+from chaosctl.analysis.facts.consensus.leadership import leader_at, silent_since_ns
+from chaosctl.analysis.facts.run.phases import FaultPeriod
 from chaosctl.analysis.metrics.metric import Observed
 from chaosctl.recording.spans import Span
 from chaosctl.support.units import END_OF_TIME

@@ -1,6 +1,6 @@
 """How long a lock outlives its lease."""
 
-from chaosctl.analysis.facts.leases import ended_leases, first_overdue_refusal
+from chaosctl.analysis.facts.data.leases import ended_leases, first_overdue_refusal
 from chaosctl.analysis.metrics.metric import Metric, Observed
 from chaosctl.analysis.metrics.needs import Feature
 from chaosctl.experiment.validation.scope import Scope

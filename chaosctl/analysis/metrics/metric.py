@@ -24,8 +24,8 @@ from collections import Counter
 from functools import cached_property
 from typing import Literal, NamedTuple
 
-from chaosctl.analysis.facts.leadership import LeaderTerm, terms_of
-from chaosctl.analysis.facts.phases import AFTER, ALL, BEFORE, FAULTS, PhaseName, Phases
+from chaosctl.analysis.facts.consensus.leadership import LeaderTerm, terms_of
+from chaosctl.analysis.facts.run.phases import AFTER, ALL, BEFORE, FAULTS, PhaseName, Phases
 from chaosctl.experiment.catalogue import FileNeed
 from chaosctl.recording.calls import Call, workload_calls
 from chaosctl.recording.events import node_events

@@ -17,10 +17,10 @@ from itertools import pairwise
 from operator import attrgetter, itemgetter
 from typing import NamedTuple
 
-from chaosctl.analysis.facts.leadership import terms_of
-from chaosctl.analysis.facts.node_lifetimes import downtimes_of, wiped_nodes
-from chaosctl.analysis.facts.phases import Phases
-from chaosctl.analysis.facts.values import hashable_set
+from chaosctl.analysis.facts.consensus.leadership import terms_of
+from chaosctl.analysis.facts.data.values import hashable_set
+from chaosctl.analysis.facts.run.node_lifetimes import downtimes_of, wiped_nodes
+from chaosctl.analysis.facts.run.phases import Phases
 from chaosctl.analysis.facts.visibility import COMPARE_BY_DATA_TYPE, visibility_of
 from chaosctl.analysis.facts.visibility.accesses import Write
 from chaosctl.analysis.facts.visibility.lag import settle_time_ns

@@ -9,7 +9,7 @@ Unlike the time in doubt, this time begins before the vote:
 
 from collections.abc import Iterator
 
-from chaosctl.analysis.facts.node_lifetimes import downtimes_of
+from chaosctl.analysis.facts.run.node_lifetimes import downtimes_of
 from chaosctl.analysis.metrics.metric import PHASES, Interval, Metric, Observed, longest_duration
 from chaosctl.analysis.metrics.needs import AnyOf
 from chaosctl.recording.event_types.transactions import (

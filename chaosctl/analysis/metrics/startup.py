@@ -9,9 +9,9 @@ from collections.abc import Iterator, Sequence
 from operator import attrgetter
 from typing import NamedTuple
 
-from chaosctl.analysis.facts.overloads import overloads_of
-from chaosctl.analysis.facts.phases import Phases
-from chaosctl.analysis.facts.transactions import without_lock_conflicts
+from chaosctl.analysis.facts.requests.overloads import overloads_of
+from chaosctl.analysis.facts.run.phases import Phases
+from chaosctl.analysis.facts.transactions.transactions import without_lock_conflicts
 from chaosctl.recording.calls import Call
 from chaosctl.recording.recording import Recording
 

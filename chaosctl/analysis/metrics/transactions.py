@@ -19,9 +19,9 @@ from collections import Counter, defaultdict
 from itertools import chain
 from typing import NamedTuple
 
-from chaosctl.analysis.facts.deliveries import dead_letters, final_message_states, first_deliveries
-from chaosctl.analysis.facts.phases import AFTER, BEFORE, FAULTS
-from chaosctl.analysis.facts.transactions import branches_of
+from chaosctl.analysis.facts.run.phases import AFTER, BEFORE, FAULTS
+from chaosctl.analysis.facts.transactions.deliveries import dead_letters, final_message_states, first_deliveries
+from chaosctl.analysis.facts.transactions.transactions import branches_of
 from chaosctl.analysis.metrics.metric import (
     PHASES,
     Interval,

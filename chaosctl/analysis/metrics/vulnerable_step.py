@@ -15,8 +15,8 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from chaosctl.analysis.facts.phases import FaultPeriod
-from chaosctl.analysis.facts.transactions import transactions_of
+from chaosctl.analysis.facts.run.phases import FaultPeriod
+from chaosctl.analysis.facts.transactions.transactions import transactions_of
 from chaosctl.analysis.metrics.metric import Interval, Observed
 from chaosctl.analysis.metrics.transactions import doubts_by_node
 from chaosctl.analysis.metrics.transfers import partial_commit_intervals

@@ -22,11 +22,11 @@ from msgspec.structs import replace
 
 from chaosctl.analysis.checks import DURABILITY, load_check
 from chaosctl.analysis.checks.consistency.resurrection import NO_RESURRECTION, judge_resurrections
-from chaosctl.analysis.facts.phases import FaultPeriod, Phases
-from chaosctl.analysis.facts.records import records_of
-from chaosctl.analysis.facts.registers import stored_name
-from chaosctl.analysis.facts.resurrections import resurrections_of
-from chaosctl.analysis.facts.values import hashable, hashable_set
+from chaosctl.analysis.facts.data.registers import stored_name
+from chaosctl.analysis.facts.data.resurrections import resurrections_of
+from chaosctl.analysis.facts.data.values import hashable, hashable_set
+from chaosctl.analysis.facts.records.records import records_of
+from chaosctl.analysis.facts.run.phases import FaultPeriod, Phases
 from chaosctl.analysis.facts.visibility import has_independent_keys, visibility_of
 from chaosctl.analysis.facts.visibility.accesses import Visibility, Write, object_calls
 from chaosctl.analysis.facts.visibility.registers import conflict_losers

@@ -9,15 +9,15 @@ from collections.abc import Iterator
 from operator import attrgetter
 
 from chaosctl.analysis.checks.evidence import count_text
-from chaosctl.analysis.facts.chosen_values import (
+from chaosctl.analysis.facts.consensus.chosen_values import (
     advice_for_open_decision,
     lacks_ballot_after_disk_loss,
     settings_for_open_decision,
     was_chosen_before,
 )
-from chaosctl.analysis.facts.fault_commands import commands_by_occurrence
-from chaosctl.analysis.facts.node_lifetimes import nodes_down_at
-from chaosctl.analysis.facts.phases import Phases, fault_periods
+from chaosctl.analysis.facts.run.fault_commands import commands_by_occurrence
+from chaosctl.analysis.facts.run.node_lifetimes import nodes_down_at
+from chaosctl.analysis.facts.run.phases import Phases, fault_periods
 from chaosctl.analysis.findings.advice import setting_for_length, setting_for_start
 from chaosctl.analysis.findings.inconclusive_reason import CoverageGap
 from chaosctl.analysis.findings.result import Advice

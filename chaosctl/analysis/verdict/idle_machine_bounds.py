@@ -15,8 +15,8 @@ stands for 0.79 to 0.83. The metric's `unit` and `better` say how such times tra
 from math import ceil, inf
 from typing import NamedTuple, cast
 
-from chaosctl.analysis.facts.drains import drains_of
-from chaosctl.analysis.facts.phases import ALL, PhaseName
+from chaosctl.analysis.facts.requests.drains import drains_of
+from chaosctl.analysis.facts.run.phases import ALL, PhaseName
 from chaosctl.analysis.findings.busy_machine import DELAY_COST, delays_of, disturbed_spans
 from chaosctl.analysis.metrics.clients import LatencyPercentile, latency_percentile_ms
 from chaosctl.analysis.metrics.demand import Slice, demand_of

@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from chaosctl.analysis.checks import load_check
 from chaosctl.analysis.checks.check import Timing
-from chaosctl.analysis.facts.phases import fault_periods
+from chaosctl.analysis.facts.run.phases import fault_periods
 from chaosctl.analysis.findings.gravity import Gravity, gravity_of
 from chaosctl.analysis.findings.inconclusive_reason import CoverageGap
 from chaosctl.analysis.metrics import depends_on_time, measures_damage

@@ -17,7 +17,7 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from chaosctl.analysis.checks.evidence import at_time, count_text, time_text
-from chaosctl.analysis.facts.phases import AFTER, ALL, FaultPeriod
+from chaosctl.analysis.facts.run.phases import AFTER, ALL, FaultPeriod
 from chaosctl.analysis.metrics import load as load_metric
 from chaosctl.analysis.metrics.clients import LatencyPercentile
 from chaosctl.analysis.metrics.consistency import checked_reads, lost_writes

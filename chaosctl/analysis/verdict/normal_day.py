@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from chaosctl.analysis.facts.phases import BEFORE
+from chaosctl.analysis.facts.run.phases import BEFORE
 from chaosctl.analysis.metrics import load, measure
 from chaosctl.analysis.metrics.demand import Sample, Slice, demand_of
 from chaosctl.analysis.metrics.latencies import Latencies

@@ -5,8 +5,8 @@ waits for a long outage. The checks of the final state tell the two apart: they 
 time to recover, and are unknown while work is in flight or waits for an operator.
 """
 
-from chaosctl.analysis.facts.balances import nodes_missing_a_commit
-from chaosctl.analysis.facts.node_lifetimes import wiped_nodes
+from chaosctl.analysis.facts.run.node_lifetimes import wiped_nodes
+from chaosctl.analysis.facts.transactions.balances import nodes_missing_a_commit
 from chaosctl.recording.files.verdict_document import Damage, Verdict, VerdictDocument
 from chaosctl.recording.recording import Recording
 

@@ -17,10 +17,10 @@ from math import ceil
 from typing import NamedTuple
 
 from chaosctl.analysis.checks.evidence import at_time
-from chaosctl.analysis.facts.leadership import leader_sets_between
-from chaosctl.analysis.facts.overloads import overloads_of
-from chaosctl.analysis.facts.transactions import without_lock_conflicts
-from chaosctl.analysis.facts.trials import has_ended_trial
+from chaosctl.analysis.facts.consensus.leadership import leader_sets_between
+from chaosctl.analysis.facts.requests.overloads import overloads_of
+from chaosctl.analysis.facts.run.trials import has_ended_trial
+from chaosctl.analysis.facts.transactions.transactions import without_lock_conflicts
 from chaosctl.analysis.findings.advice import advice_on_failures, capacity_advice, error_text, load_key
 from chaosctl.analysis.findings.inconclusive_reason import CoverageGap
 from chaosctl.analysis.findings.overload import (

@@ -11,7 +11,7 @@ from typing import Literal
 
 import msgspec
 
-from chaosctl.analysis.facts.request_flow import RequestFlow
+from chaosctl.analysis.facts.requests.request_flow import RequestFlow
 from chaosctl.applications.experiment.trials import TrialTable
 from chaosctl.applications.records.encoding import from_plain
 from chaosctl.applications.records.flow import trial_flow

@@ -8,7 +8,7 @@ messages.
 
 from collections.abc import Iterator, Sequence
 
-from chaosctl.analysis.facts.request_flow import Annotator, JoinedMessage, RequestFlow, flow_of, join_rows
+from chaosctl.analysis.facts.requests.request_flow import Annotator, JoinedMessage, RequestFlow, flow_of, join_rows
 from chaosctl.applications.records.events import ReferenceRunEnded, TrialEnded, WarmedUp
 from chaosctl.applications.records.trials import Trial
 from chaosctl.applications.reference.behavior import is_like

@@ -10,8 +10,8 @@ from typing import Any, Literal
 
 import msgspec
 
-from chaosctl.analysis.facts.leadership import LeaderTerm, terms_of
-from chaosctl.analysis.facts.phases import PhaseName, Phases
+from chaosctl.analysis.facts.consensus.leadership import LeaderTerm, terms_of
+from chaosctl.analysis.facts.run.phases import PhaseName, Phases
 from chaosctl.analysis.metrics import depends_on_time
 from chaosctl.analysis.metrics.clients import Window, availability_windows
 from chaosctl.analysis.metrics.failed_requests import FailureReason

@@ -18,7 +18,7 @@ from itertools import chain
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple, Self
 
-from chaosctl.analysis.facts.phases import ALL, BEFORE
+from chaosctl.analysis.facts.run.phases import ALL, BEFORE
 from chaosctl.analysis.metrics import load
 from chaosctl.recording.files.measurements import REGION_PREFIX, MetricKey
 from chaosctl.recording.files.origin import read_origin

@@ -20,7 +20,7 @@ from msgspec.structs import replace
 
 from chaosctl.analysis.checks import DURABILITY, STAYS_READABLE, describe_check
 from chaosctl.analysis.checks.consistency.durability import Durability
-from chaosctl.analysis.facts.resurrections import resurrections_of
+from chaosctl.analysis.facts.data.resurrections import resurrections_of
 from chaosctl.analysis.facts.visibility import visibility_of
 from chaosctl.analysis.facts.visibility.registers import conflict_losers
 from chaosctl.analysis.facts.visibility.unreplicated import state_of_lost

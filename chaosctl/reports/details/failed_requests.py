@@ -14,7 +14,7 @@ from collections.abc import Sequence
 from http import HTTPStatus
 from math import isclose
 
-from chaosctl.analysis.facts.phases import ALL, FAULTS, PhaseName, Phases
+from chaosctl.analysis.facts.run.phases import ALL, FAULTS, PhaseName, Phases
 from chaosctl.analysis.metrics.demand import Slice, demand_of
 from chaosctl.analysis.metrics.failed_requests import NUMBER, FailureReason, failure_reasons
 from chaosctl.faults.fault import Fault

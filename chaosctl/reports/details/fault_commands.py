@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from chaosctl.analysis.checks.evidence import count_text
-from chaosctl.analysis.facts.phases import FaultPeriod, Phases
+from chaosctl.analysis.facts.run.phases import FaultPeriod, Phases
 from chaosctl.analysis.findings.unseen_faults import unseen_faults
 from chaosctl.analysis.verdict.leftover_faults import command_line
 from chaosctl.faults.wording import name_nodes

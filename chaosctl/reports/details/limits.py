@@ -13,18 +13,18 @@ from typing import NamedTuple
 
 from chaosctl.analysis.checks import DURABILITY
 from chaosctl.analysis.checks.evidence import count_text
-from chaosctl.analysis.facts.chosen_values import (
+from chaosctl.analysis.facts.consensus.chosen_values import (
     first_choices,
     is_single_decree,
     was_chosen_before,
 )
-from chaosctl.analysis.facts.damaged_files import damaged_nodes, failed_final_reads, nodes_that_stayed_down
-from chaosctl.analysis.facts.drains import drains_of, refused_connection_count
-from chaosctl.analysis.facts.effects import final_reading
-from chaosctl.analysis.facts.leadership import successor_terms
-from chaosctl.analysis.facts.phases import FaultPeriod, Phases
-from chaosctl.analysis.facts.reused_ids import unjudged_records
-from chaosctl.analysis.facts.trials import has_ended_trial
+from chaosctl.analysis.facts.consensus.leadership import successor_terms
+from chaosctl.analysis.facts.records.reused_ids import unjudged_records
+from chaosctl.analysis.facts.requests.drains import drains_of, refused_connection_count
+from chaosctl.analysis.facts.run.damaged_files import damaged_nodes, failed_final_reads, nodes_that_stayed_down
+from chaosctl.analysis.facts.run.phases import FaultPeriod, Phases
+from chaosctl.analysis.facts.run.trials import has_ended_trial
+from chaosctl.analysis.facts.transactions.effects import final_reading
 from chaosctl.analysis.findings.advice import error_text
 from chaosctl.analysis.metrics.vulnerable_step import CAUGHT_NONE, missed_step
 from chaosctl.analysis.verdict.checking import skipped_checks

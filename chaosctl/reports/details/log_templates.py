@@ -14,7 +14,7 @@ from functools import cache
 from itertools import pairwise
 from typing import NamedTuple
 
-from chaosctl.analysis.facts.phases import Phases
+from chaosctl.analysis.facts.run.phases import Phases
 from chaosctl.recording.calls import Call, calls_of
 from chaosctl.recording.files.node_logs import DROPPED_PREFIX, LOG_DELAY_NS, LogLine, read_node_logs
 from chaosctl.recording.files.stored_run import StoredRun

@@ -6,7 +6,7 @@ missed it, which may be before any fault.
 
 from typing import NamedTuple
 
-from chaosctl.analysis.facts.phases import FaultPeriod, Phases
+from chaosctl.analysis.facts.run.phases import FaultPeriod, Phases
 from chaosctl.analysis.findings.blame import (
     Case,
     action_behind,

@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from operator import attrgetter
 from statistics import median
 
-from chaosctl.analysis.facts.phases import AFTER, BEFORE
+from chaosctl.analysis.facts.run.phases import AFTER, BEFORE
 from chaosctl.analysis.metrics.demand import demand_of
 from chaosctl.recording.calls import Call
 from chaosctl.recording.recording import Recording

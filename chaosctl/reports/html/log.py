@@ -17,8 +17,8 @@ from dataclasses import dataclass
 from itertools import chain, groupby, islice
 from typing import NamedTuple
 
-from chaosctl.analysis.facts.request_flow import CLIENT
-from chaosctl.analysis.facts.row_order import Row, rows_by_time
+from chaosctl.analysis.facts.requests.request_flow import CLIENT
+from chaosctl.analysis.facts.run.row_order import Row, rows_by_time
 from chaosctl.recording.calls import Call
 from chaosctl.recording.files.log_parts import Focus
 from chaosctl.recording.recording import Recording, RunInfo

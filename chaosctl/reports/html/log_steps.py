@@ -6,9 +6,9 @@ Each step names the operation that caused it, if that is known, so that the page
 from collections.abc import Iterator, Sequence, Set
 from dataclasses import replace
 
-from chaosctl.analysis.facts.request_flow import CLIENT
-from chaosctl.analysis.facts.row_order import Row
-from chaosctl.analysis.facts.variables import change_in
+from chaosctl.analysis.facts.requests.request_flow import CLIENT
+from chaosctl.analysis.facts.run.row_order import Row
+from chaosctl.analysis.facts.run.variables import change_in
 from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import RUNNER
 from chaosctl.recording.calls import Call

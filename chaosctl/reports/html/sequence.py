@@ -16,7 +16,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from chaosctl.analysis.facts.request_flow import RequestFlow
+from chaosctl.analysis.facts.requests.request_flow import RequestFlow
 from chaosctl.recording.calls import Call
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.recording import Recording

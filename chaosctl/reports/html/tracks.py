@@ -15,8 +15,8 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import groupby, pairwise
 from typing import Literal, NamedTuple
 
-from chaosctl.analysis.facts.leadership import known_until_ns, terms_of
-from chaosctl.analysis.facts.phases import FaultPeriod, Phases
+from chaosctl.analysis.facts.consensus.leadership import known_until_ns, terms_of
+from chaosctl.analysis.facts.run.phases import FaultPeriod, Phases
 from chaosctl.analysis.findings.blame import blame_of, damage_seen_ns
 from chaosctl.faults.wording import NO_ROLES
 from chaosctl.recording.files.stored_run import StoredRun

@@ -18,8 +18,8 @@ from chaosctl.analysis.checks import DURABILITY, STAYS_READABLE
 from chaosctl.analysis.checks.consensus.stale_leaders import Fencing
 from chaosctl.analysis.checks.data_types.readable_records import describe_first_error
 from chaosctl.analysis.checks.evidence import at_time
-from chaosctl.analysis.facts.phases import FaultPeriod
-from chaosctl.analysis.facts.steps import early_stop
+from chaosctl.analysis.facts.run.phases import FaultPeriod
+from chaosctl.analysis.facts.run.steps import early_stop
 from chaosctl.analysis.facts.visibility import visibility_of
 from chaosctl.analysis.findings.blame import blame_of
 from chaosctl.analysis.findings.damage import CAME_BACK

@@ -7,9 +7,9 @@
 It tells both, because neither implies the other: requests can wait out an outage, and fail without one.
 """
 
-from chaosctl.analysis.facts.drains import drains_of
-from chaosctl.analysis.facts.phases import BEFORE, FAULTS, Phases
-from chaosctl.analysis.facts.steps import recorded_steps
+from chaosctl.analysis.facts.requests.drains import drains_of
+from chaosctl.analysis.facts.run.phases import BEFORE, FAULTS, Phases
+from chaosctl.analysis.facts.run.steps import recorded_steps
 from chaosctl.analysis.findings.unclear_reads import unclear_reads
 from chaosctl.analysis.metrics.degradation import DegradedPeriod, degraded_periods
 from chaosctl.analysis.metrics.demand import Slice, demand_of

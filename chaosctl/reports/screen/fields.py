@@ -5,7 +5,7 @@ Advice    If that is by design, give `read` ignore = ["quantity"].
 """
 
 from chaosctl.analysis.checks import FIELDS_KEPT
-from chaosctl.analysis.facts.record_fields import field_roles
+from chaosctl.analysis.facts.records.record_fields import field_roles
 from chaosctl.experiment.suggestions import join_names
 from chaosctl.recording.files.verdict_document import Verdict, VerdictDocument
 from chaosctl.recording.record_fields import FieldRole

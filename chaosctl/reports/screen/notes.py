@@ -12,10 +12,10 @@ from collections.abc import Iterable, Iterator
 from operator import attrgetter
 
 from chaosctl.analysis.checks.evidence import count_text
-from chaosctl.analysis.facts.fault_commands import commands_by_occurrence
-from chaosctl.analysis.facts.member_changes import committed_changes
-from chaosctl.analysis.facts.phases import Phases
-from chaosctl.analysis.facts.steps import early_stop
+from chaosctl.analysis.facts.consensus.member_changes import committed_changes
+from chaosctl.analysis.facts.run.fault_commands import commands_by_occurrence
+from chaosctl.analysis.facts.run.phases import Phases
+from chaosctl.analysis.facts.run.steps import early_stop
 from chaosctl.analysis.findings.gravity import Gravity, gravity_of
 from chaosctl.analysis.metrics.demand import demand_of
 from chaosctl.analysis.metrics.outages import outages_of

@@ -9,9 +9,9 @@
 does not may have missed a rare race, so we give its size, and never say that the fault is the cause.
 """
 
-from chaosctl.analysis.facts.phases import FaultPeriod
-from chaosctl.analysis.facts.stages import stage_at
-from chaosctl.analysis.facts.steps import recorded_steps
+from chaosctl.analysis.facts.run.phases import FaultPeriod
+from chaosctl.analysis.facts.run.stages import stage_at
+from chaosctl.analysis.facts.run.steps import recorded_steps
 from chaosctl.analysis.findings.blame import describe_fault
 from chaosctl.analysis.findings.losses import active_faults
 from chaosctl.analysis.findings.onset import Onset, onset_of, step_control_of

@@ -14,10 +14,10 @@ The names are short and the times have one decimal, so that six stages fit into 
 import math
 from collections.abc import Callable
 
-from chaosctl.analysis.facts.drains import drains_of
-from chaosctl.analysis.facts.error_responses import is_error_response
-from chaosctl.analysis.facts.records import RecordHistory
-from chaosctl.analysis.facts.unreadable_records import unreadable_records
+from chaosctl.analysis.facts.records.records import RecordHistory
+from chaosctl.analysis.facts.records.unreadable_records import unreadable_records
+from chaosctl.analysis.facts.requests.drains import drains_of
+from chaosctl.analysis.facts.requests.error_responses import is_error_response
 from chaosctl.analysis.metrics.demand import Slice
 from chaosctl.analysis.metrics.outages import outages_of, parts_within
 from chaosctl.recording.calls import workload_calls

@@ -22,9 +22,9 @@ from itertools import product
 from operator import itemgetter
 from typing import NamedTuple
 
-from chaosctl.analysis.facts.leadership import successor_terms
-from chaosctl.analysis.facts.phases import FaultPeriod
-from chaosctl.analysis.facts.request_flow import CLIENT
+from chaosctl.analysis.facts.consensus.leadership import successor_terms
+from chaosctl.analysis.facts.requests.request_flow import CLIENT
+from chaosctl.analysis.facts.run.phases import FaultPeriod
 from chaosctl.analysis.findings.blame import blame_of
 from chaosctl.analysis.findings.onset import onset_of
 from chaosctl.faults.node_faults import Crash

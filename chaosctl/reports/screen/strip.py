@@ -14,7 +14,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from functools import partial
 
-from chaosctl.analysis.facts.phases import FaultPeriod, Phases
+from chaosctl.analysis.facts.run.phases import FaultPeriod, Phases
 from chaosctl.analysis.metrics.clients import availability_between
 from chaosctl.analysis.metrics.demand import demand_of
 from chaosctl.analysis.shown_time import end_of_strip_ns

@@ -10,7 +10,7 @@ Here is one:
     failover-time   from a fault to the next leader         0.18 s
 """
 
-from chaosctl.analysis.facts.phases import ALL, BEFORE, FAULTS, Phases
+from chaosctl.analysis.facts.run.phases import ALL, BEFORE, FAULTS, Phases
 from chaosctl.analysis.metrics.failover import is_failover_time_from_fault
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.recording import Recording

@@ -13,10 +13,10 @@ from operator import attrgetter
 
 from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.checks.liveness.majority_unavailable import single_points_of_failure
-from chaosctl.analysis.facts.drains import drains_of
-from chaosctl.analysis.facts.handovers import failed_handovers
-from chaosctl.analysis.facts.phases import Phases
-from chaosctl.analysis.facts.steps import recorded_steps
+from chaosctl.analysis.facts.consensus.handovers import failed_handovers
+from chaosctl.analysis.facts.requests.drains import drains_of
+from chaosctl.analysis.facts.run.phases import Phases
+from chaosctl.analysis.facts.run.steps import recorded_steps
 from chaosctl.analysis.findings.advice import load_key
 from chaosctl.analysis.findings.overload import OVERLOADED, describe_overloads
 from chaosctl.analysis.metrics.demand import demand_of

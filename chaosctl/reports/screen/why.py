@@ -14,12 +14,12 @@ from dataclasses import replace as replace_recording
 from msgspec.structs import replace
 
 from chaosctl.analysis.checks import DURABILITY
-from chaosctl.analysis.facts.leadership import Overlap, overlaps_of, terms_of
-from chaosctl.analysis.facts.node_lifetimes import nodes_down_at, nodes_with_disk_loss
-from chaosctl.analysis.facts.phases import FaultPeriod, Phases
-from chaosctl.analysis.facts.quorums import quorum_at
-from chaosctl.analysis.facts.separate_nodes import are_nodes_separate
-from chaosctl.analysis.facts.steps import fatal_last_power_cut
+from chaosctl.analysis.facts.consensus.leadership import Overlap, overlaps_of, terms_of
+from chaosctl.analysis.facts.consensus.quorums import quorum_at
+from chaosctl.analysis.facts.run.node_lifetimes import nodes_down_at, nodes_with_disk_loss
+from chaosctl.analysis.facts.run.phases import FaultPeriod, Phases
+from chaosctl.analysis.facts.run.separate_nodes import are_nodes_separate
+from chaosctl.analysis.facts.run.steps import fatal_last_power_cut
 from chaosctl.analysis.facts.visibility import visibility_of
 from chaosctl.analysis.facts.visibility.reported_losses import older_winners
 from chaosctl.analysis.findings.blame import blame_of, last_fault_before

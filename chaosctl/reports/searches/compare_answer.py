@@ -11,7 +11,7 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from chaosctl.analysis.facts.phases import ALL, FAULTS
+from chaosctl.analysis.facts.run.phases import ALL, FAULTS
 from chaosctl.analysis.metrics import ANOMALY_METRICS, INTERNAL_WORK, METRICS, measures_damage
 from chaosctl.experiment.model import SIDES
 from chaosctl.recording.files.search_documents import ColumnSummary, ComparedMetric, CompareDocument

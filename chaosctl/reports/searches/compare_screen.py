@@ -19,7 +19,7 @@ from typing import NamedTuple
 
 from chaosctl.analysis.checks import DURABILITY
 from chaosctl.analysis.checks.evidence import count_text
-from chaosctl.analysis.facts.phases import ALL, FAULTS
+from chaosctl.analysis.facts.run.phases import ALL, FAULTS
 from chaosctl.analysis.metrics import ANOMALY_METRICS, measures_damage
 from chaosctl.recording.files.search_documents import ColumnSummary, ComparedMetric, CompareDocument, Series
 from chaosctl.recording.files.verdict_document import Verdict

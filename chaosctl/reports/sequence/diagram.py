@@ -14,9 +14,9 @@ from functools import cached_property
 from itertools import groupby
 from typing import Literal, NamedTuple
 
-from chaosctl.analysis.facts.leadership import LeaderTerm
-from chaosctl.analysis.facts.phases import FaultPeriod
-from chaosctl.analysis.facts.request_flow import CLIENT
+from chaosctl.analysis.facts.consensus.leadership import LeaderTerm
+from chaosctl.analysis.facts.requests.request_flow import CLIENT
+from chaosctl.analysis.facts.run.phases import FaultPeriod
 from chaosctl.reports.sequence.row_choice import RowChooser, rows_needed
 from chaosctl.reports.sequence.steps import MAX_LOOKBACK, Arrow, Note, Step, StepRank, changes_situation, condense
 from chaosctl.support.text import plural

@@ -15,8 +15,8 @@ from collections.abc import Iterator, Sequence
 
 from msgspec.structs import replace
 
-from chaosctl.analysis.facts.node_lifetimes import own_exits, released_nodes
-from chaosctl.analysis.facts.phases import FaultPeriod, Phases
+from chaosctl.analysis.facts.run.node_lifetimes import own_exits, released_nodes
+from chaosctl.analysis.facts.run.phases import FaultPeriod, Phases
 from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import RUNNER
 from chaosctl.recording.recording import Recording, RunInfo

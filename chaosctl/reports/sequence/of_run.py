@@ -14,9 +14,9 @@ from functools import partial
 from itertools import takewhile
 from typing import NamedTuple
 
-from chaosctl.analysis.facts.leadership import terms_of
-from chaosctl.analysis.facts.phases import FaultPeriod, Phases
-from chaosctl.analysis.facts.request_flow import CLIENT, first_request
+from chaosctl.analysis.facts.consensus.leadership import terms_of
+from chaosctl.analysis.facts.requests.request_flow import CLIENT, first_request
+from chaosctl.analysis.facts.run.phases import FaultPeriod, Phases
 from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import RUNNER
 from chaosctl.recording.calls import calls_of

@@ -16,8 +16,8 @@ from itertools import groupby
 from msgspec.structs import replace
 
 from chaosctl.analysis.checks.evidence import count_text
-from chaosctl.analysis.facts.phases import FaultPeriod
-from chaosctl.analysis.facts.request_flow import CLIENT, Hop, RequestFlow
+from chaosctl.analysis.facts.requests.request_flow import CLIENT, Hop, RequestFlow
+from chaosctl.analysis.facts.run.phases import FaultPeriod
 from chaosctl.reports.sequence.diagram import ROWS, Diagram, Lifeline
 from chaosctl.reports.sequence.steps import Arrow, Note, Step, StepRank
 from chaosctl.reports.wording.fault_text import describe_with_times

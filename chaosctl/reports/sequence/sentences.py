@@ -6,7 +6,7 @@ n3: confirms, gid=c3-1 (fsynced); -> n1: confirm_ok
 from collections.abc import Callable, Hashable, Sequence
 from itertools import groupby, pairwise
 
-from chaosctl.analysis.facts.request_flow import CLIENT
+from chaosctl.analysis.facts.requests.request_flow import CLIENT
 from chaosctl.reports.sequence.steps import Arrow, Note, Step, actors_of
 from chaosctl.reports.wording.formatting import join_nonempty
 from chaosctl.support.text import printable

@@ -15,7 +15,7 @@ from collections.abc import Iterator, Sequence
 from itertools import pairwise, zip_longest
 from textwrap import wrap
 
-from chaosctl.analysis.facts.request_flow import CLIENT
+from chaosctl.analysis.facts.requests.request_flow import CLIENT
 from chaosctl.reports.sequence.diagram import Diagram, DiagramRow, Lifeline
 from chaosctl.reports.sequence.sentences import has_shaft, in_rows, sentence_of
 from chaosctl.reports.sequence.steps import Arrow, Note

@@ -21,9 +21,9 @@ from functools import cached_property
 from itertools import groupby, pairwise, takewhile
 from typing import Any
 
-from chaosctl.analysis.facts.balances import final_audits, opening_balances
-from chaosctl.analysis.facts.node_lifetimes import own_exits
-from chaosctl.analysis.facts.request_flow import CLIENT
+from chaosctl.analysis.facts.requests.request_flow import CLIENT
+from chaosctl.analysis.facts.run.node_lifetimes import own_exits
+from chaosctl.analysis.facts.transactions.balances import final_audits, opening_balances
 from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import RUNNER
 from chaosctl.recording.calls import calls_of, workload_calls

@@ -26,8 +26,8 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from chaosctl.analysis.facts.row_order import Row, body_of, rows_in_order
-from chaosctl.analysis.facts.variables import change_in, change_words
+from chaosctl.analysis.facts.run.row_order import Row, body_of, rows_in_order
+from chaosctl.analysis.facts.run.variables import change_in, change_words
 from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import RUNNER
 from chaosctl.recording.files.log_parts import Focus

@@ -21,8 +21,8 @@ from heapq import merge
 from operator import attrgetter
 from typing import NamedTuple
 
-from chaosctl.analysis.facts.row_order import Row, body_of, rows_in_order
-from chaosctl.analysis.facts.variables import change_in, change_words
+from chaosctl.analysis.facts.run.row_order import Row, body_of, rows_in_order
+from chaosctl.analysis.facts.run.variables import change_in, change_words
 from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import RUNNER
 from chaosctl.recording.files.node_logs import MAX_LINE_BYTES, LogLine, read_node_logs

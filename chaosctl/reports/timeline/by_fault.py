@@ -17,8 +17,8 @@ from dataclasses import dataclass
 from itertools import chain
 from typing import NamedTuple
 
-from chaosctl.analysis.facts.phases import FaultPeriod, Phases
-from chaosctl.analysis.facts.steps import RecordedStep, recorded_steps
+from chaosctl.analysis.facts.run.phases import FaultPeriod, Phases
+from chaosctl.analysis.facts.run.steps import RecordedStep, recorded_steps
 from chaosctl.analysis.findings.blame import blame_of
 from chaosctl.analysis.metrics.consistency import lost_writes
 from chaosctl.recording.event_types.runner import NotRecovered

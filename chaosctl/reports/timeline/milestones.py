@@ -12,7 +12,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from typing import NamedTuple
 
-from chaosctl.analysis.facts.chosen_values import first_choices
+from chaosctl.analysis.facts.consensus.chosen_values import first_choices
 from chaosctl.recording.event_types import MalformedEventError
 from chaosctl.recording.events import node_events
 from chaosctl.recording.recording import Recording, cached_per_recording

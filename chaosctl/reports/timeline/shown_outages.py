@@ -14,7 +14,7 @@ from itertools import product
 from operator import attrgetter
 from typing import NamedTuple
 
-from chaosctl.analysis.facts.phases import FaultPeriod
+from chaosctl.analysis.facts.run.phases import FaultPeriod
 from chaosctl.analysis.findings.blame import last_fault_before
 from chaosctl.analysis.findings.losses import faults_between
 from chaosctl.analysis.metrics.degradation import degraded_periods

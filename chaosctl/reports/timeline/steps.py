@@ -13,9 +13,9 @@ from collections.abc import Sequence
 from operator import attrgetter
 from typing import NamedTuple, get_args
 
-from chaosctl.analysis.facts.leadership import leader_failures, terms_of
-from chaosctl.analysis.facts.phases import FaultPeriod
-from chaosctl.analysis.facts.steps import RecordedStep
+from chaosctl.analysis.facts.consensus.leadership import leader_failures, terms_of
+from chaosctl.analysis.facts.run.phases import FaultPeriod
+from chaosctl.analysis.facts.run.steps import RecordedStep
 from chaosctl.analysis.metrics.demand import Result, demand_of
 from chaosctl.analysis.metrics.outage_estimate import notable_outages
 from chaosctl.analysis.metrics.outages import outages_of

@@ -8,7 +8,7 @@ Each kind of fault words its own `clause`. This module adds what all share, such
 
 from collections.abc import Sequence
 
-from chaosctl.analysis.facts.phases import FaultPeriod
+from chaosctl.analysis.facts.run.phases import FaultPeriod
 from chaosctl.faults.row import FaultRow
 from chaosctl.faults.wording import NO_ROLES, Names, Roles, name_nodes
 from chaosctl.recording.event_types.runner import FileDamaged

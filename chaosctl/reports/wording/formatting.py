@@ -2,7 +2,7 @@
 
 import re
 
-from chaosctl.analysis.facts.phases import MAJORITY, MINORITY, side_label
+from chaosctl.analysis.facts.run.phases import MAJORITY, MINORITY, side_label
 from chaosctl.reports.wording.numbers import value_text
 from chaosctl.support.units import NS_PER_S
 

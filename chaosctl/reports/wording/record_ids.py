@@ -7,7 +7,7 @@ read [101, null], ok [101, 102]           read [16, null], ok [16, 102]
 
 from msgspec.structs import replace
 
-from chaosctl.analysis.facts.records import RecordHistory, id_in, records_of
+from chaosctl.analysis.facts.records.records import RecordHistory, id_in, records_of
 from chaosctl.recording.calls import Call
 from chaosctl.recording.recording import Recording, cached_per_recording
 from chaosctl.recording.records import Operation

@@ -18,7 +18,7 @@ from itertools import chain
 from random import Random
 from typing import Any, ClassVar
 
-from chaosctl.analysis.facts.locks import NOT_HOLDER_ERRORS
+from chaosctl.analysis.facts.data.locks import NOT_HOLDER_ERRORS
 from chaosctl.node.pattern import Duration
 from chaosctl.recording.semantics import Semantics
 from chaosctl.runner.workloads.workload import (

@@ -16,7 +16,7 @@ from typing import Any, ClassVar, Literal
 
 import msgspec
 
-from chaosctl.analysis.facts.values import hashable, hashable_set
+from chaosctl.analysis.facts.data.values import hashable, hashable_set
 from chaosctl.recording.semantics import Semantics
 from chaosctl.runner.workloads import workload
 from chaosctl.runner.workloads.deletions import Deletions

@@ -6,7 +6,7 @@ A metric declares its `revision` (`analysis/metrics/metric.py`), and a baseline 
 
 from collections.abc import Iterable, Mapping
 
-from chaosctl.analysis.facts.phases import ALL
+from chaosctl.analysis.facts.run.phases import ALL
 from chaosctl.analysis.metrics import METRICS, load
 from chaosctl.analysis.metrics.metric import FIRST_REVISION
 from chaosctl.recording.files.search_documents import BaselineChange

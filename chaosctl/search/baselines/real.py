@@ -12,9 +12,9 @@ from typing import Annotated, Any, Literal
 import msgspec
 from msgspec.structs import replace
 
-from chaosctl.analysis.facts.drains import drains_of
-from chaosctl.analysis.facts.node_lifetimes import downtimes_of
-from chaosctl.analysis.facts.phases import ALL
+from chaosctl.analysis.facts.requests.drains import drains_of
+from chaosctl.analysis.facts.run.node_lifetimes import downtimes_of
+from chaosctl.analysis.facts.run.phases import ALL
 from chaosctl.analysis.findings.busy_machine import delays_of, describe_disturbance, disturbed_spans
 from chaosctl.analysis.metrics.demand import Sample, Slice, demand_of
 from chaosctl.analysis.metrics.downtime import downtime_of

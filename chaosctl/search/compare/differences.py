@@ -11,7 +11,7 @@ from itertools import combinations
 from statistics import median, median_high, median_low
 from typing import NamedTuple
 
-from chaosctl.analysis.facts.phases import ALL, FAULTS
+from chaosctl.analysis.facts.run.phases import ALL, FAULTS
 from chaosctl.analysis.metrics import depends_on_time
 from chaosctl.experiment.model import SIDES
 from chaosctl.recording.files.measurements import REGION_PREFIX, MetricKey

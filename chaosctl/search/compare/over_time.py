@@ -13,7 +13,7 @@ from statistics import fmean
 
 import msgspec
 
-from chaosctl.analysis.facts.phases import Phases, side_label
+from chaosctl.analysis.facts.run.phases import Phases, side_label
 from chaosctl.analysis.metrics.clients import Window, availability_windows
 from chaosctl.analysis.metrics.consistency import checked_reads, lost_writes
 from chaosctl.analysis.shown_time import end_of_strip_ns

@@ -13,8 +13,8 @@ from tempfile import TemporaryDirectory
 from msgspec.structs import replace
 
 from chaosctl.analysis.checks.data_types.records import LIST_MATCHES_READS
-from chaosctl.analysis.facts.list_gaps import has_too_short_lists
-from chaosctl.analysis.facts.steps import first_proof
+from chaosctl.analysis.facts.records.list_gaps import has_too_short_lists
+from chaosctl.analysis.facts.run.steps import first_proof
 from chaosctl.analysis.findings.gravity import by_gravity
 from chaosctl.analysis.findings.onset import Onset, onset_of
 from chaosctl.recording.calls import calls_of

@@ -8,7 +8,7 @@ import math
 from collections.abc import Iterator
 from functools import cached_property
 
-from chaosctl.analysis.facts.phases import Phases
+from chaosctl.analysis.facts.run.phases import Phases
 from chaosctl.analysis.metrics import measure
 from chaosctl.analysis.metrics.consistency import lost_writes
 from chaosctl.analysis.metrics.demand import Slice

@@ -3,7 +3,7 @@
 import math
 from dataclasses import replace
 
-from chaosctl.analysis.facts.phases import Phases
+from chaosctl.analysis.facts.run.phases import Phases
 from chaosctl.analysis.metrics.recovery_point import aim_at_write
 from chaosctl.analysis.metrics.vulnerable_step import last_firing_s, trigger_for
 from chaosctl.experiment.values import duration_text

@@ -13,7 +13,7 @@ been down since its last message, so these two usually have the same effect:
 
 from collections.abc import Sequence
 
-from chaosctl.analysis.facts.phases import FaultPeriod
+from chaosctl.analysis.facts.run.phases import FaultPeriod
 from chaosctl.experiment.fault_table import FaultTable, When
 from chaosctl.experiment.model import Experiment, ScriptStep, is_client
 from chaosctl.faults.node_faults import Crash

@@ -14,7 +14,7 @@ from collections.abc import Iterator, Sequence
 from itertools import chain, cycle, islice
 from math import ceil
 
-from chaosctl.analysis.facts.phases import Phases
+from chaosctl.analysis.facts.run.phases import Phases
 from chaosctl.experiment.fault_table import fault_names
 from chaosctl.experiment.model import Experiment, ScriptStep
 from chaosctl.experiment.toml.positions import KeyPath

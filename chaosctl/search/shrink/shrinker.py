@@ -9,7 +9,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import replace
 from typing import NamedTuple
 
-from chaosctl.analysis.facts.phases import Phases
+from chaosctl.analysis.facts.run.phases import Phases
 from chaosctl.analysis.findings.gravity import Gravity, by_gravity, gravity_of
 from chaosctl.experiment.load import load
 from chaosctl.experiment.model import Experiment

@@ -8,7 +8,7 @@ from collections import Counter
 from itertools import combinations
 from typing import Any, cast
 
-from chaosctl.analysis.facts.phases import FaultPeriod, Phases
+from chaosctl.analysis.facts.run.phases import FaultPeriod, Phases
 from chaosctl.experiment.fault_table import fault_names
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.values import Range

@@ -13,8 +13,8 @@ from itertools import permutations
 from statistics import median
 from typing import NamedTuple
 
-from chaosctl.analysis.facts.leadership import terms_of
-from chaosctl.analysis.facts.phases import Phases
+from chaosctl.analysis.facts.consensus.leadership import terms_of
+from chaosctl.analysis.facts.run.phases import Phases
 from chaosctl.experiment.load import load
 from chaosctl.experiment.values import TomlTable, toml_text
 from chaosctl.node.messages import RUNNER

@@ -26,7 +26,7 @@ from typing import NamedTuple
 import msgspec
 
 from chaosctl.analysis.checks.invariants import holds
-from chaosctl.analysis.facts.variables import Variables
+from chaosctl.analysis.facts.run.variables import Variables
 from chaosctl.search.verify.cost import Cost, fit_together, fits
 from chaosctl.search.verify.model import StateSpace
 from chaosctl.search.verify.moves import Edge, MoveFinder, NodePaths, Situation, trace_of

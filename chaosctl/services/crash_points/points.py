@@ -7,7 +7,7 @@ call, and "post" just after it (node/file_points.py).
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from chaosctl.analysis.facts.steps import recorded_steps
+from chaosctl.analysis.facts.run.steps import recorded_steps
 from chaosctl.experiment.fault_table import POWER_CUT
 from chaosctl.faults.fault import Fault
 from chaosctl.faults.node_faults import Crash, Operator

@@ -16,7 +16,7 @@ from functools import cached_property
 from itertools import product
 from random import Random
 
-from chaosctl.analysis.facts.steps import recorded_steps
+from chaosctl.analysis.facts.run.steps import recorded_steps
 from chaosctl.experiment.fault_table import POWER_CUT
 from chaosctl.faults.node_faults import Crash
 from chaosctl.recording.event_types.runner import StepEnded, WritesUnseen, WriteTorn

@@ -16,7 +16,7 @@ from random import Random
 import trio
 
 from chaosctl.analysis.checks.data_types.records import LIST_MATCHES_READS
-from chaosctl.analysis.facts.list_gaps import gap_before_faults
+from chaosctl.analysis.facts.records.list_gaps import gap_before_faults
 from chaosctl.analysis.verdict.proofs import checks_with_proofs, proofs_in
 from chaosctl.recording.event_types.runner import StepJudged
 from chaosctl.recording.recording import Recording

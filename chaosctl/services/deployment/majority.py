@@ -4,7 +4,7 @@ A fault of a few seconds cannot tell a slow failover from none. A longer one wou
 looks bad gets longer. This module only waits, and the check `majority-available` judges what happened meanwhile.
 """
 
-from chaosctl.analysis.facts.majorities import FAULT_ONSET_NS, ClusterState
+from chaosctl.analysis.facts.consensus.majorities import FAULT_ONSET_NS, ClusterState
 from chaosctl.faults.row import FaultRow
 from chaosctl.recording.records import Operation
 from chaosctl.runner.subjects.deployment import Parts

@@ -1,20 +1,20 @@
 """Reads every record at every replica after a change of version, as the first part of the wait for a recovery.
 
 Reads that fail are repeated until they succeed, or until they prove that their node cannot read a record
-(`analysis/facts/unreadable_records.py`). The run has then failed, and only another version can repair that node. So no
-recovery waits for it until the next fault, and the later steps still run.
+(`analysis/facts/records/unreadable_records.py`). The run has then failed, and only another version can repair that
+node. So no recovery waits for it until the next fault, and the later steps still run.
 """
 
 from collections.abc import Collection
 from itertools import chain
 
-from chaosctl.analysis.facts.error_responses import is_error
-from chaosctl.analysis.facts.unreadable_records import (
+from chaosctl.analysis.facts.records.unreadable_records import (
     MIN_ERRORS,
     MIN_ERRORS_AFTER_PROOF,
     MIN_STREAK_NS,
     unreadable_records,
 )
+from chaosctl.analysis.facts.requests.error_responses import is_error
 from chaosctl.recording.event_types.runner import RecordsUnread, UnavailableOperation
 from chaosctl.recording.records import Operation
 from chaosctl.runner.prober import MAX_PAUSE_NS, PARALLEL_PROBES

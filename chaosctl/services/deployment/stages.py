@@ -13,7 +13,7 @@ only where a deployment would: at a migration that fails, and at a version that 
 
 from functools import partial
 
-from chaosctl.analysis.facts.error_responses import TEMPORARY_STATUSES
+from chaosctl.analysis.facts.requests.error_responses import TEMPORARY_STATUSES
 from chaosctl.faults.node_faults import Operator
 from chaosctl.faults.schedule import Schedule
 from chaosctl.recording.event_types.runner import KeptFailing, NotTried, StageBegan, StepEnded, UnavailableOperation

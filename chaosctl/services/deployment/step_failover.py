@@ -9,7 +9,7 @@ This module only waits. A service need not fail over at all, so no check reads w
 
 from typing import NamedTuple
 
-from chaosctl.analysis.facts.majorities import FAULT_ONSET_NS
+from chaosctl.analysis.facts.consensus.majorities import FAULT_ONSET_NS
 from chaosctl.experiment.fault_table import FaultTable
 from chaosctl.experiment.targets import target_names
 from chaosctl.faults.node_faults import Crash

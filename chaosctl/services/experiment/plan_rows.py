@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from chaosctl.analysis.facts.quorums import Quorum
+from chaosctl.analysis.facts.consensus.quorums import Quorum
 from chaosctl.experiment.fault_table import FAILOVER, POWER_CUT
 from chaosctl.experiment.targets import TargetEntry
 from chaosctl.experiment.validation.scope import FOLLOWER

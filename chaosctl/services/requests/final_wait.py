@@ -3,7 +3,7 @@
 import math
 from collections.abc import Sequence
 
-from chaosctl.analysis.facts.effects import Reading, WaitEnding
+from chaosctl.analysis.facts.transactions.effects import Reading, WaitEnding
 from chaosctl.analysis.findings.busy_machine import lost_to_delays_ns
 from chaosctl.analysis.findings.liveness import MIN_DELAY_SHARE
 from chaosctl.runner.runtimes.machine_lag import CpuStall

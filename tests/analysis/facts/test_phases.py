@@ -5,7 +5,7 @@ Times are in ms. `Phases` takes and returns ns.
 
 import pytest
 
-from chaosctl.analysis.facts.phases import Phases
+from chaosctl.analysis.facts.run.phases import Phases
 from tests.analysis.metrics.run_builder import END_MS, MS, RunBuilder
 
 

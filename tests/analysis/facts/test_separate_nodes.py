@@ -2,7 +2,7 @@
 
 import pytest
 
-from chaosctl.analysis.facts.separate_nodes import are_nodes_separate
+from chaosctl.analysis.facts.run.separate_nodes import are_nodes_separate
 from tests.analysis.checks.record_histories import records_run
 
 

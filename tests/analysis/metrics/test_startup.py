@@ -2,7 +2,7 @@
 
 import pytest
 
-from chaosctl.analysis.facts.phases import Phases
+from chaosctl.analysis.facts.run.phases import Phases
 from chaosctl.analysis.metrics.startup import find_startup
 from chaosctl.recording.calls import workload_calls
 from tests.analysis.metrics.run_builder import MS, RunBuilder

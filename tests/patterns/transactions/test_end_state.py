@@ -2,7 +2,7 @@
 
 import pytest
 
-from chaosctl.analysis.facts.balances import final_audits, opening_balances
+from chaosctl.analysis.facts.transactions.balances import final_audits, opening_balances
 
 SLOW_OUTBOX = """
 duration = "1s"

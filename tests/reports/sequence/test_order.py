@@ -4,7 +4,7 @@ from itertools import combinations
 
 import pytest
 
-from chaosctl.analysis.facts.row_order import rows_by_time, rows_in_order
+from chaosctl.analysis.facts.run.row_order import rows_by_time, rows_in_order
 from chaosctl.reports.html.log_steps import steps_of_rows
 from chaosctl.reports.screen.steps import steps_of
 from chaosctl.reports.sequence.arrows import IGNORED

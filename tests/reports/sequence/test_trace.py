@@ -8,7 +8,7 @@ import pytest
 from msgspec.structs import replace
 from typer.testing import CliRunner
 
-from chaosctl.analysis.facts.row_order import body_of
+from chaosctl.analysis.facts.run.row_order import body_of
 from chaosctl.cli.app import app
 from chaosctl.recording.files.stored_run import StoredGenerated, read_run
 from chaosctl.reports.screen.clients import requests_clause

@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from chaosctl.analysis.facts.steps import recorded_steps
+from chaosctl.analysis.facts.run.steps import recorded_steps
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.recording import Recording
 from chaosctl.reports.timeline.steps import StepRow, ineffective_faults, step_row

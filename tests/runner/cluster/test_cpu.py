@@ -6,7 +6,7 @@
 import pytest
 from typer.testing import CliRunner
 
-from chaosctl.analysis.facts.overloads import overloads_of
+from chaosctl.analysis.facts.requests.overloads import overloads_of
 from chaosctl.cli.app import app
 from chaosctl.experiment.load import load
 from chaosctl.experiment.toml.dump import dump

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from chaosctl.analysis.facts.load_pauses import load_pauses
+from chaosctl.analysis.facts.run.load_pauses import load_pauses
 from chaosctl.recording.calls import calls_of, workload_calls
 from chaosctl.recording.records import NOT_SENT
 from chaosctl.runner.subjects.deployment import Deployment

@@ -2,7 +2,7 @@
 
 import pytest
 
-from chaosctl.analysis.facts.phases import Phases
+from chaosctl.analysis.facts.run.phases import Phases
 from chaosctl.experiment.load import load
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.runner.catalogue import catalogue

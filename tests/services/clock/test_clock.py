@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from chaosctl.analysis.facts.node_lifetimes import downtimes_of
+from chaosctl.analysis.facts.run.node_lifetimes import downtimes_of
 from chaosctl.cli.running import run_one
 from chaosctl.runner.planning import load_plan
 from chaosctl.services.clock.vdso import can_patch

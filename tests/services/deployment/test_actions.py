@@ -7,8 +7,8 @@ from pathlib import Path
 import psutil
 import pytest
 
-from chaosctl.analysis.facts.node_lifetimes import own_exits
-from chaosctl.analysis.facts.phases import Phases
+from chaosctl.analysis.facts.run.node_lifetimes import own_exits
+from chaosctl.analysis.facts.run.phases import Phases
 from chaosctl.cli.running import run_one
 from chaosctl.recording.event_types.runner import CommandFailed
 from chaosctl.recording.events import events_of

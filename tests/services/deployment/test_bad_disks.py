@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from chaosctl.analysis.facts.damaged_files import failed_final_reads, nodes_that_stayed_down
+from chaosctl.analysis.facts.run.damaged_files import failed_final_reads, nodes_that_stayed_down
 from chaosctl.analysis.findings.advice import error_text
 from chaosctl.cli.running import run_one
 from chaosctl.recording.event_types.runner import FileDamaged

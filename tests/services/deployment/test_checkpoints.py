@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from chaosctl.analysis.facts.steps import first_proof, skipped_after_proof
+from chaosctl.analysis.facts.run.steps import first_proof, skipped_after_proof
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.runner.planning import load_plan
 from chaosctl.search import seed_job

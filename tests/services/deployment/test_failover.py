@@ -2,7 +2,7 @@
 
 import pytest
 
-from chaosctl.analysis.facts.phases import Phases
+from chaosctl.analysis.facts.run.phases import Phases
 from chaosctl.recording.calls import workload_calls
 from chaosctl.support.errors import BadInput
 from tests.conftest import plan_of

@@ -2,7 +2,7 @@
 
 import pytest
 
-from chaosctl.analysis.facts.steps import fatal_last_restart
+from chaosctl.analysis.facts.run.steps import fatal_last_restart
 from chaosctl.cli.running import run_one
 from chaosctl.runner.planning import load_plan
 from chaosctl.services.experiment.watched_files import last_stops

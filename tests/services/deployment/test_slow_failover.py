@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from chaosctl.analysis.facts.phases import Phases
+from chaosctl.analysis.facts.run.phases import Phases
 from chaosctl.cli.running import run_one
 from chaosctl.experiment.toml.dump import as_written
 from chaosctl.experiment.values import toml_text

@@ -10,7 +10,7 @@ import pytest
 import tomli
 import typer
 
-from chaosctl.analysis.facts.phases import Phases
+from chaosctl.analysis.facts.run.phases import Phases
 from chaosctl.cli.running import run_one
 from chaosctl.cli.validate import validate
 from chaosctl.experiment.toml.dump import as_written, dump, dump_tables

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from chaosctl.analysis.facts.majorities import FAULT_ONSET_NS, ClusterState
+from chaosctl.analysis.facts.consensus.majorities import FAULT_ONSET_NS, ClusterState
 from chaosctl.cli.running import run_one
 from chaosctl.recording.files.node_logs import read_node_logs
 from chaosctl.recording.files.search_documents import BaselineChange, BaselineComparison

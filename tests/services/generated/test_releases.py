@@ -2,7 +2,7 @@
 
 import pytest
 
-from chaosctl.analysis.facts.stages import stage_at, version_at
+from chaosctl.analysis.facts.run.stages import stage_at, version_at
 from chaosctl.recording.calls import successful_calls
 from chaosctl.recording.event_types.runner import KeptFailing, NotRecovered, StageBegan
 from chaosctl.recording.events import events_of

@@ -2,7 +2,7 @@
 
 import pytest
 
-from chaosctl.analysis.facts.effects import Reading
+from chaosctl.analysis.facts.transactions.effects import Reading
 from chaosctl.services.requests.final_wait import FinalWait
 from chaosctl.support.units import NS_PER_S
 

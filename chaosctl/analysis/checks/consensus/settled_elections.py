@@ -16,8 +16,7 @@ from typing import NamedTuple
 from chaosctl.analysis.checks.check import Check, Timing, final_window_ns
 from chaosctl.analysis.checks.evidence import event_evidence
 from chaosctl.analysis.checks.needs import CompleteRun, Declared, NamedLeaders
-from chaosctl.analysis.facts.damaged_files import damaged_nodes
-from chaosctl.analysis.facts.leadership import (
+from chaosctl.analysis.facts.consensus.leadership import (
     LeaderChange,
     known_until_ns,
     leader_changes,
@@ -26,7 +25,8 @@ from chaosctl.analysis.facts.leadership import (
     terms_of,
     view_changes,
 )
-from chaosctl.analysis.facts.node_lifetimes import nodes_down_at
+from chaosctl.analysis.facts.run.damaged_files import damaged_nodes
+from chaosctl.analysis.facts.run.node_lifetimes import nodes_down_at
 from chaosctl.analysis.findings.advice import not_applicable
 from chaosctl.analysis.findings.result import CheckResult, Evidence, Rank, overdue, passed
 from chaosctl.node.messages import RUNNER

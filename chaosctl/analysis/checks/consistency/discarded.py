@@ -16,8 +16,8 @@ from chaosctl.analysis.checks.check import Check, Timing
 from chaosctl.analysis.checks.consistency.replicas import read_summary
 from chaosctl.analysis.checks.evidence import event_evidence, operation_evidence, value_text
 from chaosctl.analysis.checks.needs import Reportable, Sent
-from chaosctl.analysis.facts.registers import KeyValue, stored_name
-from chaosctl.analysis.facts.values import hashable
+from chaosctl.analysis.facts.data.registers import KeyValue, stored_name
+from chaosctl.analysis.facts.data.values import hashable
 from chaosctl.analysis.facts.visibility.accesses import accesses_of
 from chaosctl.analysis.findings.damage import at_least_one
 from chaosctl.analysis.findings.result import CheckResult, passed, violated

@@ -18,7 +18,7 @@ import msgspec
 from chaosctl.analysis.checks.check import Check, Timing
 from chaosctl.analysis.checks.evidence import timed_evidence
 from chaosctl.analysis.checks.needs import CompleteRun, MessageLog
-from chaosctl.analysis.facts.transactions import settled_by_ns
+from chaosctl.analysis.facts.transactions.transactions import settled_by_ns
 from chaosctl.analysis.findings.damage import MISSED_WRITES, at_least_one
 from chaosctl.analysis.findings.result import CheckResult, overdue, passed
 from chaosctl.recording.event_types.storage import HintDelivered

@@ -16,8 +16,8 @@ from msgspec.structs import replace
 from chaosctl.analysis.checks.check import Check, Timing
 from chaosctl.analysis.checks.evidence import client_name, operation_evidence
 from chaosctl.analysis.checks.needs import Sent
-from chaosctl.analysis.facts.phases import fault_periods
-from chaosctl.analysis.facts.quorums import quorum_at
+from chaosctl.analysis.facts.consensus.quorums import quorum_at
+from chaosctl.analysis.facts.run.phases import fault_periods
 from chaosctl.analysis.findings.advice import load_key, not_applicable
 from chaosctl.analysis.findings.result import CheckResult, passed, untested, violated
 from chaosctl.recording.calls import Call, calls_of

@@ -1,4 +1,7 @@
-"""The check `no-resurrection`: what a client has deleted stays deleted. `facts/resurrections.py` has the exact rule."""
+"""The check `no-resurrection`: what a client has deleted stays deleted.
+
+`facts/data/resurrections.py` has the exact rule.
+"""
 
 from collections.abc import Sequence
 
@@ -8,8 +11,8 @@ from chaosctl.analysis.checks.check import Check, Timing
 from chaosctl.analysis.checks.evidence import caller_name, key_name, operation_evidence, value_text
 from chaosctl.analysis.checks.final_reads import why_still_deferred, why_still_lagging
 from chaosctl.analysis.checks.needs import CompleteRun, Succeeded
-from chaosctl.analysis.facts.deletes import may_read_stale
-from chaosctl.analysis.facts.resurrections import Resurrection, resurrections_of
+from chaosctl.analysis.facts.data.deletes import may_read_stale
+from chaosctl.analysis.facts.data.resurrections import Resurrection, resurrections_of
 from chaosctl.analysis.facts.visibility.lag import settle_time_ns
 from chaosctl.analysis.findings.advice import too_few_operations
 from chaosctl.analysis.findings.damage import CAME_BACK, MISSED_WRITES, MISSING_WRITES, STILL_RETURNED

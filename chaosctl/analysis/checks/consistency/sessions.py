@@ -28,8 +28,8 @@ from chaosctl.analysis.checks.consistency.objects import has_keys
 from chaosctl.analysis.checks.evidence import call_text, count_text, operation_evidence
 from chaosctl.analysis.checks.linearizability.models import KeyValue, Model, Register
 from chaosctl.analysis.checks.needs import CompleteRun, Sent
-from chaosctl.analysis.facts.registers import siblings_of
-from chaosctl.analysis.facts.values import hashable
+from chaosctl.analysis.facts.data.registers import siblings_of
+from chaosctl.analysis.facts.data.values import hashable
 from chaosctl.analysis.facts.visibility.accesses import object_calls
 from chaosctl.analysis.findings.advice import not_applicable, too_few_operations
 from chaosctl.analysis.findings.result import Anomaly, CheckResult, Damage, passed, violated

@@ -1,14 +1,14 @@
-"""The check `stays-readable`. `facts/unreadable_records.py` has the exact rule."""
+"""The check `stays-readable`. `facts/records/unreadable_records.py` has the exact rule."""
 
 from msgspec.structs import replace
 
 from chaosctl.analysis.checks.check import Check, Timing
 from chaosctl.analysis.checks.evidence import count_text, key_name, operation_evidence
-from chaosctl.analysis.facts.error_responses import is_error_response
-from chaosctl.analysis.facts.phases import fault_periods
-from chaosctl.analysis.facts.records import RecordHistory
-from chaosctl.analysis.facts.stages import stage_at, version_at
-from chaosctl.analysis.facts.unreadable_records import NodeReads, reads_after_changes, unreadable_records
+from chaosctl.analysis.facts.records.records import RecordHistory
+from chaosctl.analysis.facts.records.unreadable_records import NodeReads, reads_after_changes, unreadable_records
+from chaosctl.analysis.facts.requests.error_responses import is_error_response
+from chaosctl.analysis.facts.run.phases import fault_periods
+from chaosctl.analysis.facts.run.stages import stage_at, version_at
 from chaosctl.analysis.findings.advice import MAX_ERROR_CHARS, too_few_operations
 from chaosctl.analysis.findings.result import Anomaly, CheckResult, Damage, Evidence, Rank, passed, untested, violated
 from chaosctl.faults.node_faults import Operator

@@ -1,12 +1,12 @@
-"""The check `fields-kept`. `facts/record_fields.py` has the exact rule."""
+"""The check `fields-kept`. `facts/records/record_fields.py` has the exact rule."""
 
 from msgspec.structs import replace
 
 from chaosctl.analysis.checks.check import Check, Timing
 from chaosctl.analysis.checks.evidence import caller_name, count_text, key_name, operation_evidence
 from chaosctl.analysis.checks.needs import Succeeded
-from chaosctl.analysis.facts.record_fields import WrongField, compared_reads, field_roles, wrong_fields
-from chaosctl.analysis.facts.values import to_json
+from chaosctl.analysis.facts.data.values import to_json
+from chaosctl.analysis.facts.records.record_fields import WrongField, compared_reads, field_roles, wrong_fields
 from chaosctl.analysis.findings.advice import not_applicable, too_few_operations
 from chaosctl.analysis.findings.result import Anomaly, CheckResult, Damage, Evidence, Rank, passed, violated
 from chaosctl.experiment.suggestions import join_names

@@ -1,4 +1,4 @@
-"""The check `compare-and-set`. `facts/record_versions.py` has the exact rule."""
+"""The check `compare-and-set`. `facts/records/record_versions.py` has the exact rule."""
 
 from collections import Counter
 from collections.abc import Iterator
@@ -8,8 +8,8 @@ from msgspec.structs import replace
 from chaosctl.analysis.checks.check import Check, Timing
 from chaosctl.analysis.checks.evidence import MAX_VALUE_CHARS, caller_name, count_text, key_name, operation_evidence
 from chaosctl.analysis.checks.needs import OfDataType, Sent
-from chaosctl.analysis.facts.deletes import is_conflict
-from chaosctl.analysis.facts.record_versions import AppliedUpdate, Rivals, rivals_of
+from chaosctl.analysis.facts.data.deletes import is_conflict
+from chaosctl.analysis.facts.records.record_versions import AppliedUpdate, Rivals, rivals_of
 from chaosctl.analysis.findings.advice import not_applicable, too_few_operations
 from chaosctl.analysis.findings.result import Anomaly, CheckResult, Damage, Evidence, Rank, passed, untested, violated
 from chaosctl.recording.recording import Recording

@@ -1,6 +1,6 @@
 """The checks of records that no register can express: their IDs, their repeated writes, and their list.
 
-`facts/records.py` describes the history. Lost and stale values are left to the checks of registers.
+`facts/records/records.py` describes the history. Lost and stale values are left to the checks of registers.
 """
 
 from collections import Counter, defaultdict
@@ -14,19 +14,19 @@ from msgspec.structs import replace
 from chaosctl.analysis.checks.check import Check, Timing
 from chaosctl.analysis.checks.evidence import caller_name, count_text, key_name, operation_evidence, value_text
 from chaosctl.analysis.checks.needs import CompleteRun, Sent
-from chaosctl.analysis.facts.deletes import may_read_stale
-from chaosctl.analysis.facts.list_gaps import (
+from chaosctl.analysis.facts.data.deletes import may_read_stale
+from chaosctl.analysis.facts.data.pages import ListedItem, Place, may_have_unread_pages, skipped_items
+from chaosctl.analysis.facts.data.tombstones import may_be_rejected_repeat, value_found
+from chaosctl.analysis.facts.records.list_gaps import (
     first_list_of_skips,
     first_list_with_gap,
     lists_before_final_reads,
     overdue_gap_before_faults,
 )
-from chaosctl.analysis.facts.pages import ListedItem, Place, may_have_unread_pages, skipped_items
-from chaosctl.analysis.facts.phases import Phases
-from chaosctl.analysis.facts.records import RecordHistory, RecordIndex, id_in, records_of
-from chaosctl.analysis.facts.reused_ids import unjudged_records
-from chaosctl.analysis.facts.second_records import received_creates, second_records
-from chaosctl.analysis.facts.tombstones import may_be_rejected_repeat, value_found
+from chaosctl.analysis.facts.records.records import RecordHistory, RecordIndex, id_in, records_of
+from chaosctl.analysis.facts.records.reused_ids import unjudged_records
+from chaosctl.analysis.facts.records.second_records import received_creates, second_records
+from chaosctl.analysis.facts.run.phases import Phases
 from chaosctl.analysis.findings.advice import too_few_final_reads, too_few_operations
 from chaosctl.analysis.findings.pages import only_first_page
 from chaosctl.analysis.findings.result import Anomaly, CheckResult, Damage, Evidence, Rank, passed, violated

@@ -25,7 +25,7 @@ from chaosctl.analysis.checks.isolation.graph import Edge, EdgeKind
 from chaosctl.analysis.checks.isolation.inference import MAX_EDGES_PER_KEY, Inference, Updaters, read_phrase
 from chaosctl.analysis.checks.isolation.levels import Level
 from chaosctl.analysis.checks.isolation.txns import InvalidHistory, Key, Txn, TxnNumber
-from chaosctl.analysis.facts.values import SELF_HASHING_TYPES, hashable
+from chaosctl.analysis.facts.data.values import SELF_HASHING_TYPES, hashable
 
 Element = Hashable
 

@@ -36,7 +36,7 @@ from chaosctl.analysis.checks.isolation.saturation import (
     saturate,
 )
 from chaosctl.analysis.checks.isolation.txns import InvalidHistory, Key, Txn, TxnNumber
-from chaosctl.analysis.facts.values import StrictValue, hashable
+from chaosctl.analysis.facts.data.values import StrictValue, hashable
 from chaosctl.support.units import END_OF_TIME
 
 ORDER_CLAUSES = {

@@ -1,11 +1,11 @@
-"""The transactions of a history, as the checks of isolation levels need them (see `facts/micro_ops.py`)."""
+"""The transactions of a history, as the checks of isolation levels need them (see `facts/data/micro_ops.py`)."""
 
 from collections.abc import Hashable, Iterable
 from dataclasses import dataclass
 from typing import Any, Literal
 
 from chaosctl.analysis.checks.evidence import value_text
-from chaosctl.analysis.facts.micro_ops import MicroOp, content_of, decode_micro_op, decoded_txns
+from chaosctl.analysis.facts.data.micro_ops import MicroOp, content_of, decode_micro_op, decoded_txns
 from chaosctl.recording.calls import Call
 from chaosctl.recording.recording import Recording
 from chaosctl.support.units import END_OF_TIME

@@ -22,8 +22,8 @@ from copy import copy
 from enum import Enum, auto
 from typing import Any, ClassVar
 
-from chaosctl.analysis.facts.micro_ops import READS, WRITES
-from chaosctl.analysis.facts.values import hashable
+from chaosctl.analysis.facts.data.micro_ops import READS, WRITES
+from chaosctl.analysis.facts.data.values import hashable
 
 IMPOSSIBLE: Hashable = object()
 """Returned by `Model.apply` if the state contradicts the operation's result."""

@@ -24,11 +24,11 @@ from statistics import median
 from msgspec.structs import replace
 
 from chaosctl.analysis.checks.evidence import key_name, timed_evidence
-from chaosctl.analysis.facts.damaged_files import damaged_nodes
-from chaosctl.analysis.facts.overloads import overloads_of
-from chaosctl.analysis.facts.phases import Phases
-from chaosctl.analysis.facts.records import records_of
-from chaosctl.analysis.facts.steps import early_stop
+from chaosctl.analysis.facts.records.records import records_of
+from chaosctl.analysis.facts.requests.overloads import overloads_of
+from chaosctl.analysis.facts.run.damaged_files import damaged_nodes
+from chaosctl.analysis.facts.run.phases import Phases
+from chaosctl.analysis.facts.run.steps import early_stop
 from chaosctl.analysis.findings.advice import (
     MAX_ERROR_CHARS,
     SLOW_SYSTEM_HEADROOM,

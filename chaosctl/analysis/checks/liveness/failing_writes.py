@@ -8,8 +8,8 @@ from collections.abc import Iterator
 from http import HTTPStatus
 from typing import NamedTuple
 
-from chaosctl.analysis.facts.error_responses import TEMPORARY_STATUSES
-from chaosctl.analysis.facts.stages import quiet_spans, version_at
+from chaosctl.analysis.facts.requests.error_responses import TEMPORARY_STATUSES
+from chaosctl.analysis.facts.run.stages import quiet_spans, version_at
 from chaosctl.analysis.metrics.chance import STRAY_CHANCE, are_too_many_for_chance
 from chaosctl.recording.calls import Call, calls_of
 from chaosctl.recording.event_types.runner import Version

@@ -6,7 +6,7 @@ The check `progress` does not cover this, because it looks at the system only af
     n2 and n3    |──── recovery_timeout ────|  by now they must have a leader
 
 Nodes are *healthy* if no fault touches them or the links between them. A node is *away* if it is stopped, or wholly cut
-off from the healthy majority. `facts/majorities.py` has the details.
+off from the healthy majority. `facts/consensus/majorities.py` has the details.
 
 The check has two halves. `majority_leaderless.py` demands that the majority has a leader, and `majority_unavailable.py`
 that it answers the operations of clients.
@@ -21,7 +21,7 @@ from chaosctl.analysis.checks.check import Check, Timing
 from chaosctl.analysis.checks.liveness.majority_leaderless import judge_election, longest_leaderless_first_try_ns
 from chaosctl.analysis.checks.liveness.majority_unavailable import judge_store, single_points_of_failure
 from chaosctl.analysis.checks.needs import CompleteRun, RealPrograms
-from chaosctl.analysis.facts.phases import Phases
+from chaosctl.analysis.facts.run.phases import Phases
 from chaosctl.analysis.findings.advice import not_applicable
 from chaosctl.analysis.findings.liveness import as_suspected
 from chaosctl.analysis.findings.result import CheckResult, Rank, most_severe, passed

@@ -3,7 +3,7 @@
 from chaosctl.analysis.checks.check import Check, Timing
 from chaosctl.analysis.checks.evidence import operation_evidence, timed_evidence
 from chaosctl.analysis.checks.liveness.failing_writes import failing_writes
-from chaosctl.analysis.facts.stages import stage_at, version_at
+from chaosctl.analysis.facts.run.stages import stage_at, version_at
 from chaosctl.analysis.findings.advice import MAX_ERROR_CHARS
 from chaosctl.analysis.findings.result import CheckResult, passed, untested, violated
 from chaosctl.analysis.findings.slow_recovery import delay_by_machine, suspected_for_delay

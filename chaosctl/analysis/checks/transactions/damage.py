@@ -6,15 +6,15 @@ A *transfer* has a transaction such as "c1-7", and may have further ones, such a
 from collections import Counter
 from collections.abc import Collection, Iterable
 
-from chaosctl.analysis.facts.balances import (
+from chaosctl.analysis.facts.run.node_lifetimes import nodes_with_disk_loss
+from chaosctl.analysis.facts.transactions.balances import (
     calls_by_legs,
     final_audits,
     opening_balances,
     replays_of,
     unit_of,
 )
-from chaosctl.analysis.facts.node_lifetimes import nodes_with_disk_loss
-from chaosctl.analysis.facts.transactions import branches_of, transactions_of, transfer_id_of
+from chaosctl.analysis.facts.transactions.transactions import branches_of, transactions_of, transfer_id_of
 from chaosctl.analysis.findings.result import CheckResult, ComparedValue, Damage
 from chaosctl.recording.calls import calls_of
 from chaosctl.recording.event_types.transactions import AcceptedTransfer, Committed, Effects, StepRefused

@@ -22,14 +22,14 @@ from chaosctl.analysis.checks.transactions.damage import (
     about_transfer,
 )
 from chaosctl.analysis.checks.transactions.in_flight import still_in_flight
-from chaosctl.analysis.facts.deliveries import (
+from chaosctl.analysis.facts.transactions.deliveries import (
     AcknowledgedMessage,
     acknowledged_messages,
     dead_letters,
     final_message_states,
     lost_messages,
 )
-from chaosctl.analysis.facts.transactions import settled_by_ns
+from chaosctl.analysis.facts.transactions.transactions import settled_by_ns
 from chaosctl.analysis.findings.damage import MISSING_WRITES
 from chaosctl.analysis.findings.liveness import time_advice
 from chaosctl.analysis.findings.result import (

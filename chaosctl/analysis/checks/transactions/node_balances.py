@@ -30,7 +30,7 @@ from chaosctl.analysis.checks.check import Check, Timing
 from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, client_name, count_text, event_evidence, operation_evidence
 from chaosctl.analysis.checks.needs import OfDataType, Reported, Succeeded
 from chaosctl.analysis.checks.transactions.transfers import changes_text
-from chaosctl.analysis.facts.balances import (
+from chaosctl.analysis.facts.transactions.balances import (
     Commit,
     balance_reads,
     can_replay,

@@ -15,9 +15,9 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, event_evidence
-from chaosctl.analysis.facts.balances import RunningTotal, uses_database_server
-from chaosctl.analysis.facts.node_lifetimes import nodes_with_disk_loss
-from chaosctl.analysis.facts.transactions import Doubt, branches_of
+from chaosctl.analysis.facts.run.node_lifetimes import nodes_with_disk_loss
+from chaosctl.analysis.facts.transactions.balances import RunningTotal, uses_database_server
+from chaosctl.analysis.facts.transactions.transactions import Doubt, branches_of
 from chaosctl.analysis.findings.damage import at_least_one
 from chaosctl.analysis.findings.result import CheckResult, violated
 from chaosctl.recording.calls import Call, calls_of

@@ -28,7 +28,7 @@ from chaosctl.analysis.checks.transactions.damage import (
 )
 from chaosctl.analysis.checks.transactions.in_flight import still_in_flight
 from chaosctl.analysis.checks.transactions.transfers import legs_text
-from chaosctl.analysis.facts.balances import (
+from chaosctl.analysis.facts.transactions.balances import (
     Audit,
     Legs,
     balance_reads,
@@ -42,7 +42,7 @@ from chaosctl.analysis.facts.balances import (
     unit_of,
     with_text_keys,
 )
-from chaosctl.analysis.facts.transactions import DistributedTransaction, settled_by_ns, transactions_of
+from chaosctl.analysis.facts.transactions.transactions import DistributedTransaction, settled_by_ns, transactions_of
 from chaosctl.analysis.findings.advice import not_applicable, too_few_operations
 from chaosctl.analysis.findings.result import (
     Anomaly,

@@ -16,7 +16,8 @@ from chaosctl.analysis.checks.check import Check, Timing
 from chaosctl.analysis.checks.evidence import client_name, count_text, operation_evidence
 from chaosctl.analysis.checks.needs import Reportable, Sent
 from chaosctl.analysis.checks.transactions.transfers import legs_text
-from chaosctl.analysis.facts.balances import (
+from chaosctl.analysis.facts.run.node_lifetimes import nodes_with_disk_loss
+from chaosctl.analysis.facts.transactions.balances import (
     RunningTotal,
     guarantees_of,
     legs_of,
@@ -24,8 +25,7 @@ from chaosctl.analysis.facts.balances import (
     transfer_calls,
     uses_database_server,
 )
-from chaosctl.analysis.facts.node_lifetimes import nodes_with_disk_loss
-from chaosctl.analysis.facts.transactions import Branch, branches_of
+from chaosctl.analysis.facts.transactions.transactions import Branch, branches_of
 from chaosctl.analysis.findings.damage import at_least_one
 from chaosctl.analysis.findings.result import CheckResult, passed, violated
 from chaosctl.recording.calls import Call

@@ -21,8 +21,8 @@ from chaosctl.analysis.checks.needs import Declared
 from chaosctl.analysis.checks.transactions.damage import (
     about_transfer,
 )
-from chaosctl.analysis.facts.node_lifetimes import nodes_with_disk_loss
-from chaosctl.analysis.facts.transactions import transfer_id_of
+from chaosctl.analysis.facts.run.node_lifetimes import nodes_with_disk_loss
+from chaosctl.analysis.facts.transactions.transactions import transfer_id_of
 from chaosctl.analysis.findings.advice import not_applicable, too_few_operations
 from chaosctl.analysis.findings.result import CheckResult, passed, untested, violated
 from chaosctl.recording.event_types import RecordedEvent

@@ -16,9 +16,9 @@ from collections.abc import Callable, Iterable
 from dataclasses import replace
 from operator import attrgetter
 
-from chaosctl.analysis.facts.damaged_files import damaged_nodes
-from chaosctl.analysis.facts.node_lifetimes import nodes_down_at
-from chaosctl.analysis.facts.values import hashable_set
+from chaosctl.analysis.facts.data.values import hashable_set
+from chaosctl.analysis.facts.run.damaged_files import damaged_nodes
+from chaosctl.analysis.facts.run.node_lifetimes import nodes_down_at
 from chaosctl.analysis.facts.visibility.accesses import Read, Visibility, Write, last_final_reads, unread_nodes
 from chaosctl.recording.recording import Recording
 from chaosctl.support.grouping import grouped

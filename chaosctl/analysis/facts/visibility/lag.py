@@ -14,8 +14,8 @@ from collections.abc import Iterator
 from operator import attrgetter
 from typing import NamedTuple
 
-from chaosctl.analysis.facts.phases import Phases, end_of_run_ns, fault_periods
-from chaosctl.analysis.facts.values import hashable_set
+from chaosctl.analysis.facts.data.values import hashable_set
+from chaosctl.analysis.facts.run.phases import Phases, end_of_run_ns, fault_periods
 from chaosctl.analysis.facts.visibility.accesses import Read, Visibility, Write
 from chaosctl.recording.recording import Recording
 from chaosctl.recording.records import BEFORE_FIRST_ROW

@@ -1,6 +1,6 @@
 """Tells the elements that a set has lost from those that may only be beyond its first page.
 
-`facts/pages.py` says what a first page is. If reads may be such pages, the final reads prove only these losses:
+`facts/data/pages.py` says what a first page is. If reads may be such pages, the final reads prove only these losses:
 
 - A final read has skipped the element, or still has it after its removal.
 - The final read of another node lacks nothing, so the whole set fits on a page.
@@ -18,14 +18,14 @@ from collections.abc import Hashable, Iterator, Sequence
 from itertools import pairwise
 from operator import attrgetter
 
-from chaosctl.analysis.facts.pages import (
+from chaosctl.analysis.facts.data.pages import (
     ListedItem,
     Place,
     is_in_order_of_creation,
     may_have_unread_pages,
     skipped_items,
 )
-from chaosctl.analysis.facts.values import hashable, hashable_set
+from chaosctl.analysis.facts.data.values import hashable, hashable_set
 from chaosctl.analysis.facts.visibility.accesses import Read, Visibility, Write, last_final_reads
 from chaosctl.recording.recording import Recording
 from chaosctl.support.grouping import grouped

@@ -14,9 +14,9 @@ While the system is still working off a backlog, no time is enough.
 
 from dataclasses import replace
 
-from chaosctl.analysis.facts.backlogs import is_backlog_draining
-from chaosctl.analysis.facts.overloads import saturated_spans
-from chaosctl.analysis.facts.phases import Phases
+from chaosctl.analysis.facts.requests.overloads import saturated_spans
+from chaosctl.analysis.facts.run.phases import Phases
+from chaosctl.analysis.facts.transactions.backlogs import is_backlog_draining
 from chaosctl.analysis.facts.visibility.accesses import Visibility, Write, kept_somewhere, last_final_reads
 from chaosctl.analysis.facts.visibility.lag import longest_lag_ns, settle_time_ns
 from chaosctl.recording.recording import Recording

@@ -11,9 +11,9 @@ from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Hashable
 
-from chaosctl.analysis.facts.empty_queues import shows_empty_queue
-from chaosctl.analysis.facts.log_messages import polled_logs, sent_messages
-from chaosctl.analysis.facts.values import hashable, hashable_set
+from chaosctl.analysis.facts.data.empty_queues import shows_empty_queue
+from chaosctl.analysis.facts.data.log_messages import polled_logs, sent_messages
+from chaosctl.analysis.facts.data.values import hashable, hashable_set
 from chaosctl.analysis.facts.visibility.accesses import (
     ONLY_KEY,
     Read,

@@ -9,16 +9,16 @@ from collections.abc import Container, Hashable, Iterator
 from operator import attrgetter
 from typing import NamedTuple
 
-from chaosctl.analysis.facts.node_lifetimes import nodes_with_disk_loss
-from chaosctl.analysis.facts.registers import (
+from chaosctl.analysis.facts.data.registers import (
     KeyValue,
     ValuesByName,
     discarded_writes,
     stored_name,
     with_ancestors,
 )
-from chaosctl.analysis.facts.tombstones import TOMBSTONE
-from chaosctl.analysis.facts.values import hashable, hashable_set
+from chaosctl.analysis.facts.data.tombstones import TOMBSTONE
+from chaosctl.analysis.facts.data.values import hashable, hashable_set
+from chaosctl.analysis.facts.run.node_lifetimes import nodes_with_disk_loss
 from chaosctl.analysis.facts.visibility.accesses import (
     Read,
     Visibility,

@@ -12,8 +12,8 @@ from collections import defaultdict
 from dataclasses import replace
 from operator import attrgetter
 
-from chaosctl.analysis.facts.leadership import terms_of
-from chaosctl.analysis.facts.values import hashable_set
+from chaosctl.analysis.facts.consensus.leadership import terms_of
+from chaosctl.analysis.facts.data.values import hashable_set
 from chaosctl.analysis.facts.visibility.accesses import Read, Visibility, Write, last_final_reads
 from chaosctl.recording.recording import Recording
 

@@ -13,7 +13,7 @@ from fnmatch import fnmatchcase
 
 from msgspec.structs import replace
 
-from chaosctl.analysis.facts.request_flow import CLIENT, Hop
+from chaosctl.analysis.facts.requests.request_flow import CLIENT, Hop
 from chaosctl.applications.experiment.trials import FailoverTrial, HoldTrial, RaceTrial
 from chaosctl.applications.oracle.wording.stacks import stacks_of
 from chaosctl.applications.records.events import TrialEnded, WarmedUp

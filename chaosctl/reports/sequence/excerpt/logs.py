@@ -8,8 +8,8 @@ from functools import cached_property
 from itertools import compress, takewhile
 from operator import attrgetter
 
-from chaosctl.analysis.facts.leadership import terms_of
-from chaosctl.analysis.facts.phases import FaultPeriod
+from chaosctl.analysis.facts.consensus.leadership import terms_of
+from chaosctl.analysis.facts.run.phases import FaultPeriod
 from chaosctl.faults.node_faults import Operator
 from chaosctl.node.variables import VARIABLES_CHANGED
 from chaosctl.recording.calls import Call, workload_calls

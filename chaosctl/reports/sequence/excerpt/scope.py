@@ -8,8 +8,8 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import chain
 
-from chaosctl.analysis.facts.phases import FaultPeriod, Phases
-from chaosctl.analysis.facts.steps import recorded_steps
+from chaosctl.analysis.facts.run.phases import FaultPeriod, Phases
+from chaosctl.analysis.facts.run.steps import recorded_steps
 from chaosctl.recording.calls import Call, calls_of, workload_calls
 from chaosctl.recording.files.verdict_document import CheckResult, Evidence
 from chaosctl.recording.recording import Recording, cached_per_recording

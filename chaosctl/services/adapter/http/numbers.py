@@ -5,14 +5,15 @@ Clients write whole numbers, and a correct service returns one as the type of it
     7    7.0    7e0    "7"    "7.00"         all are read as the integer 7
     7.5    "7.50"    "07"    true            stay as the service sent them
 
-The preflight and the history get a value only after this step, and both compare it as `analysis/facts/values.py` says.
+The preflight and the history get a value only after this step, and both compare it as `analysis/facts/data/values.py`
+says.
 """
 
 import re
 from decimal import Decimal
 from math import isinf
 
-from chaosctl.analysis.facts.values import is_same
+from chaosctl.analysis.facts.data.values import is_same
 
 MAX_DIGITS = 100
 """A longer number stays as it is, because the few bytes of 1e999999999 would fill the memory."""

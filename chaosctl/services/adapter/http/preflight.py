@@ -13,7 +13,7 @@ from typing import Any, Literal, NamedTuple
 
 import msgspec
 
-from chaosctl.analysis.facts.values import hashable_set
+from chaosctl.analysis.facts.data.values import hashable_set
 from chaosctl.services.adapter.http.exchange import Exchange, RequestMismatch
 from chaosctl.services.adapter.http.json_paths import ABSENT, suggest_path
 from chaosctl.services.adapter.http.numbers import with_integers

@@ -15,7 +15,7 @@ from collections import Counter
 from collections.abc import Container, Iterator, Sequence
 from urllib.parse import parse_qsl
 
-from chaosctl.analysis.facts.values import hashable
+from chaosctl.analysis.facts.data.values import hashable
 from chaosctl.experiment.placeholders import PlaceholderValues, placeholders
 from chaosctl.services.adapter.http.json_paths import (
     ABSENT,

@@ -2,7 +2,7 @@
 
 import pytest
 
-from chaosctl.analysis.facts.leadership import overlaps_of
+from chaosctl.analysis.facts.consensus.leadership import overlaps_of
 from tests.analysis.checks.consensus.polled_leaders import LEADS, polled
 from tests.analysis.checks.recording_builder import MS, RecordingBuilder
 

@@ -3,7 +3,7 @@
 import pytest
 
 from chaosctl.analysis.checks.data_types.records import ListMatchesReads
-from chaosctl.analysis.facts.list_gaps import has_too_short_lists
+from chaosctl.analysis.facts.records.list_gaps import has_too_short_lists
 from chaosctl.analysis.findings.onset import onset_of
 from tests.analysis.checks.record_histories import STEP_MS, records_run
 

@@ -12,7 +12,7 @@ from random import Random
 import pytest
 from msgspec.structs import replace
 
-from chaosctl.analysis.facts.deletes import is_conflict
+from chaosctl.analysis.facts.data.deletes import is_conflict
 from chaosctl.analysis.verdict.checking import judge_check
 from chaosctl.analysis.verdict.proofs import checks_with_proofs, proofs_in
 from chaosctl.node.messages import ErrorCode

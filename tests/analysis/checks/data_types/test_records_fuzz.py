@@ -4,9 +4,9 @@ from itertools import product
 
 import pytest
 
-from chaosctl.analysis.facts.records import records_of
-from chaosctl.analysis.facts.resurrections import resurrections_of
-from chaosctl.analysis.facts.reused_ids import unjudged_records
+from chaosctl.analysis.facts.data.resurrections import resurrections_of
+from chaosctl.analysis.facts.records.records import records_of
+from chaosctl.analysis.facts.records.reused_ids import unjudged_records
 from chaosctl.analysis.facts.visibility import visibility_of
 from chaosctl.analysis.metrics.consistency import checked_reads, lost_writes
 from chaosctl.analysis.verdict.checking import judge_check

@@ -4,13 +4,14 @@ An effect is a trace that a request leaves in an application, such as a row with
 and then either shipped or refunded. It may be paid and refunded at most once.
 
 In the final wait, the runner reads the effects and the amount of pending work again and again. The `ending` says
-why it stopped: see `WaitEnding` in `chaosctl/analysis/facts/effects.py`. Times in the tables are in seconds.
+why it stopped: see `WaitEnding` in `chaosctl/analysis/facts/transactions/effects.py`. Times in the tables are in
+seconds.
 """
 
 import msgspec
 import pytest
 
-from chaosctl.analysis.facts.effects import Contract, FinalReading, Reading
+from chaosctl.analysis.facts.transactions.effects import Contract, FinalReading, Reading
 from chaosctl.analysis.metrics import measure_all
 from chaosctl.analysis.verdict.checking import judge_check
 from chaosctl.recording.records import EventRow

@@ -3,7 +3,7 @@
 import msgspec
 import pytest
 
-from chaosctl.analysis.facts.values import is_same
+from chaosctl.analysis.facts.data.values import is_same
 from tests.services.adapter.http.fake_http import outcome_of, records_driver, reply_of, serve
 from tests.services.deployment.memory_service import proofs_of_preflight
 

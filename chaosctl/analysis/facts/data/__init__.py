@@ -1,0 +1,1 @@
+"""What the operations of clients did to registers, queues, logs and locks."""

@@ -1,0 +1,305 @@
+"""Restates a history with records or deletes as one of plain registers, so that the rules for registers apply to it.
+
+    create 7, ok with ID 16    update to 8, ok    delete, ok          read, missing
+    write 7 to 16              write 8 to 16      write "(deleted)"   read "(deleted)"
+
+Five rules do that. A key-value store needs only the first, and a set only the outcomes of `deletes.py`.
+
+1. A delete writes the *tombstone*. A miss reads the tombstone if a delete that may have taken effect was sent before
+   the read ended, and otherwise null. An update or a delete that finds nothing is such a read, and no write, unless a
+   proxy may have repeated it (`deletes.py`). A miss that may show either, as while the first write is still deferred,
+   is left out.
+2. A service may use the ID of a deleted record again. So if one of two records with an ID may be deleted, the value of
+   the other is a miss.
+3. An acknowledged update that ended after the delete was sent is indeterminate, because many services acknowledge an
+   update of nothing. So is one that found nothing then, because it may be the repeat of one that took effect.
+   A PUT with `retries` that was rejected may be such a repeat at any time, as the service knows its `{id}` by then.
+   So may an update that met a conflict, which is indeterminate if a read has returned its value.
+4. All attempts of a write are one write, from the first request to the first success. A failed attempt leaves an
+   indeterminate write indeterminate.
+5. A record is left out if its reads may show an update that has reached the next holder of its ID (`reused_ids.py`).
+
+Rows keep their index, time and operation name, so evidence still cites the recorded history.
+"""
+
+import dataclasses
+from collections import defaultdict
+from collections.abc import Hashable, Iterator
+from operator import attrgetter
+
+from msgspec.structs import replace
+
+from chaosctl.analysis.facts.data.deletes import MISSING, by_effect, is_conflict
+from chaosctl.analysis.facts.data.registers import is_key_value_pair
+from chaosctl.analysis.facts.data.values import hashable
+from chaosctl.analysis.facts.records.records import RecordHistory, RecordIndex, records_of
+from chaosctl.analysis.facts.records.reused_ids import unjudged_records
+from chaosctl.node.messages import ErrorCode, error_name
+from chaosctl.recording.calls import Call, calls_of
+from chaosctl.recording.recording import Recording, RunInfo, cached_per_recording
+from chaosctl.recording.records import BEFORE_FIRST_ROW, REJECTED_REPEAT, Operation, Outcome
+from chaosctl.recording.semantics import RECORD_NOUN, VERBS, Semantics
+from chaosctl.support.units import END_OF_TIME
+
+TOMBSTONE = "(deleted)"
+"""The value that a delete writes."""
+
+REJECTIONS = frozenset(
+    {error_name(ErrorCode.PRECONDITION_FAILED), error_name(ErrorCode.NOT_SUPPORTED), REJECTED_REPEAT}
+)
+"""The errors of statuses such as 400, 409 and 422."""
+
+OUTCOMES_BY_EFFECT = ("ok", "info", "fail")
+"""Of several attempts, the one with the first of these outcomes says what became of their write."""
+
+
+def as_registers(recording: Recording) -> Recording:
+    """Return the recording with only reads and writes of registers, or unchanged if it has no records or deletes.
+
+    A set stays a set, in which each removal has the outcome that says what it has done.
+    """
+    # In its own cache, a recording would be a reference cycle, and keep its memory until the next garbage collection.
+    return _translated(recording) or recording
+
+
+@cached_per_recording
+def _translated(recording: Recording) -> Recording | None:
+    info = recording.info
+    if info.data_type == "set":
+        return _with_effects_of_removals(recording)
+    if info.data_type == "records":
+        rows = _rows_of_records(recording)
+        declare: type[Semantics] = _RecordsAsRegisters
+    elif info.data_type == "register" and calls_of(recording, "delete"):
+        rows = _rows_of_keys(recording)
+        declare = Semantics
+    else:
+        return None
+    assert info.semantics is not None, "only a declaration gives a data type"
+    as_writes = dict.fromkeys(("create", "update", "delete"), "write")
+    verbs = {name: as_writes.get(verb, verb) for name, verb in info.semantics.verbs.items() if verb != "list"}
+    semantics = declare("register", verbs, info.semantics.is_keyed)
+    return _with_rows(recording, sorted(rows, key=attrgetter("index")), replace(info, semantics=semantics))
+
+
+def _with_effects_of_removals(recording: Recording) -> Recording | None:
+    restated = {}
+    for call in calls_of(recording, "remove"):
+        removal = by_effect(recording.info, call)
+        if removal is not call:
+            restated[call.last.index] = removal.last
+    if not restated:
+        return None
+    return _with_rows(recording, [restated.get(row.index, row) for row in recording.operations], recording.info)
+
+
+def _with_rows(recording: Recording, operations: list[Operation], info: RunInfo) -> Recording:
+    return dataclasses.replace(
+        recording,
+        operations=operations,
+        info=info,
+        # The model checker ignores a check that touches the message log, and a plain copy of this field would do so.
+        messages=lambda: recording.messages(),  # noqa: PLW0108 - see above.
+    )
+
+
+# Key-value stores.
+
+
+def _rows_of_keys(recording: Recording) -> Iterator[Operation]:
+    """Apply rule 1. A key may be deleted several times, and be written again."""
+    info = recording.info
+    is_keyed = info.semantics is None or info.semantics.is_keyed
+    calls_by_key: defaultdict[Hashable, list[Call]] = defaultdict(list)
+    for call in calls_of(recording, *VERBS["register"]):
+        if is_keyed and not is_key_value_pair(call.invoked.value):
+            yield from call.rows  # The decoder reports it.
+        else:
+            key = hashable(call.invoked.value[0] if is_keyed else None)
+            calls_by_key[key].append(by_effect(info, call) if call.verb == "delete" else call)
+    for calls in calls_by_key.values():
+        yield from _Key(info, calls, is_keyed=is_keyed).rows()
+
+
+class _Key:
+    """The calls of one key, which it restates as those of a register."""
+
+    def __init__(self, info: RunInfo, calls: list[Call], *, is_keyed: bool) -> None:
+        self._info = info
+        self._calls = calls
+        self._is_keyed = is_keyed
+        self._changes = [call for call in calls if call.verb != "read" and call.outcome != "fail"]
+        self._deletes = [call for call in self._changes if call.verb == "delete"]
+        # No read can tell a written null from a deleted key, so beside deletes, both are the tombstone.
+        erasures = [*self._deletes, *filter(self._writes_null, self._changes)] if self._deletes else []
+        self._delete_sent_index = min((call.invoked.index for call in erasures), default=END_OF_TIME)
+        self._changed_index = min((call.last.index for call in self._proofs_of_change()), default=END_OF_TIME)
+
+    def rows(self) -> Iterator[Operation]:
+        for call in self._calls:
+            if self._is_miss(call):
+                yield from self._rows_of_miss(call)
+            elif call.verb == "cas" and self._deletes:
+                yield from self._rows_of_cas(call)
+            elif call.verb == "delete" or (self._deletes and self._writes_null(call)):
+                yield from _as_write(call, call, call.outcome, self._with_key(TOMBSTONE))
+            else:
+                yield from call.rows
+
+    def _proofs_of_change(self) -> list[Call]:
+        """Return the calls after which the key has certainly changed. Only a read proves that of a deferred write."""
+        proofs = [call for call in self._changes if call.outcome == "ok" and not call.is_deferred]
+        if any(call.is_deferred for call in self._changes):
+            reads = [call for call in self._calls if call.verb == "read" and call.outcome == "ok"]
+            proofs += [read for read in reads if not self._is_miss(read)]
+        return proofs
+
+    def _is_miss(self, call: Call) -> bool:
+        if call.verb == "delete":
+            return call.outcome == "fail" and call.error == MISSING
+        return call.verb == "read" and call.outcome == "ok" and call.result == self._with_key(None)
+
+    def _rows_of_miss(self, miss: Call) -> Iterator[Operation]:
+        """Yield a read of null or of the tombstone. A miss that may show either proves nothing, and gets no rows."""
+        if miss.last.index < self._delete_sent_index:
+            yield from _as_read(self._info, miss, self._with_key(None), self._with_key(None))
+        elif self._changed_index < miss.invoked.index:
+            yield from _as_read(self._info, miss, self._with_key(None), self._with_key(TOMBSTONE))
+
+    def _rows_of_cas(self, cas: Call) -> Iterator[Operation]:
+        """Yield a cas from null as a write. It may have found the tombstone too, so its condition proves nothing."""
+        match self._argument(cas):
+            case [None, new]:
+                write = next((call for call in self._changes if call.verb == "write"), self._deletes[0])
+                for row in _as_write(cas, cas, cas.outcome, self._with_key(TOMBSTONE if new is None else new)):
+                    yield replace(row, f=write.invoked.f)
+            case [old, None]:
+                yield from _as_write(cas, cas, cas.outcome, self._with_key([old, TOMBSTONE]))
+            case _:
+                yield from cas.rows
+
+    def _writes_null(self, call: Call) -> bool:
+        match call.verb, self._argument(call):
+            case ("write", None) | ("cas", [_, None]):
+                return True
+        return False
+
+    def _argument(self, call: Call) -> object:
+        return call.invoked.value[1] if self._is_keyed else call.invoked.value
+
+    def _with_key(self, value: object) -> object:
+        return [self._calls[0].invoked.value[0], value] if self._is_keyed else value
+
+
+# Records.
+
+
+class _RecordsAsRegisters(Semantics, frozen=True):
+    """Checks judge these objects as registers, but still report them as records."""
+
+    @property
+    def key_noun(self) -> str:
+        return RECORD_NOUN
+
+
+def _rows_of_records(recording: Recording) -> Iterator[Operation]:
+    records = records_of(recording)
+    unjudged = unjudged_records(recording)
+    for record in records.by_name.values():
+        if record.key is not None and record not in unjudged:
+            yield from _reads_of_record(recording.info, records, record)
+            yield from _writes_of_record(recording.info, record)
+
+
+def _reads_of_record(info: RunInfo, records: RecordIndex, record: RecordHistory) -> Iterator[Operation]:
+    created_index = _created_index(records, record)
+    for call in record.calls:
+        if call.verb == "read" and call.outcome != "ok":
+            yield from (replace(row, value=[record.key, None]) for row in call.rows)
+        elif call.verb == "read" or _is_missed_update(record, call):
+            value = value_found(records, record, call)
+            if value is None and record.may_be_deleted_by(call):
+                if call.invoked.index < created_index:
+                    continue
+                value = TOMBSTONE
+            yield from _as_read(info, call, [record.key, None], [record.key, value])
+
+
+def _created_index(records: RecordIndex, record: RecordHistory) -> int:
+    """Return the row by which a record has certainly existed. After a deferred create, only a read can show that."""
+    if not any(call.is_deferred for call in record.creates):
+        return BEFORE_FIRST_ROW  # Clients use a record only after its create.
+    reads = (call for call in record.calls if call.verb == "read" and value_found(records, record, call) is not None)
+    return min((read.last.index for read in reads), default=END_OF_TIME)
+
+
+def _is_missed_update(record: RecordHistory, call: Call) -> bool:
+    """Return whether a call is an update that found nothing, before any delete could have removed its record."""
+    return call.verb == "update" and call.error == MISSING and not record.may_be_deleted_by(call)
+
+
+def value_found(records: RecordIndex, record: RecordHistory, read: Call) -> object:
+    """Return what a read has found of its record, or None for a miss (rule 2)."""
+    value = read.result[1] if read.outcome == "ok" else None
+    owner = records.owner_of(value)
+    if owner is None or owner is record:
+        return value
+    is_earlier_holder = owner.may_be_deleted_by(read) and owner.creates_by_id.keys() & record.creates_by_id.keys()
+    return None if record.may_be_deleted_by(read) or is_earlier_holder else value
+
+
+def _writes_of_record(info: RunInfo, record: RecordHistory) -> Iterator[Operation]:
+    """Apply rules 3 and 4, and write the tombstone."""
+    for value, all_attempts in record.attempts.items():
+        attempts = [call for call in all_attempts if not _is_missed_update(record, call)]
+        if not attempts:
+            continue
+        deciding = min(attempts, key=lambda call: (OUTCOMES_BY_EFFECT.index(call.outcome), call.last.index))
+        if deciding.outcome == "ok" and any(call.is_deferred for call in attempts):  # A repeat may get 200 at once.
+            deciding = replace(deciding, completed=replace(deciding.last, deferred=True))
+        outcome = _outcome_of_write(info, record, deciding, attempts)
+        yield from _as_write(attempts[0], deciding, outcome, [record.key, value])
+    if record.delete:
+        yield from _as_write(record.delete, record.delete, record.delete.outcome, [record.key, TOMBSTONE])
+
+
+def _outcome_of_write(info: RunInfo, record: RecordHistory, deciding: Call, attempts: list[Call]) -> Outcome:
+    """Apply rule 3."""
+    if deciding.outcome == "ok":
+        return "info" if record.may_be_deleted_by(deciding) else "ok"
+    if any(call.verb == "update" and call.error == MISSING for call in attempts):
+        return "info"
+    if any(call.verb == "update" and may_be_rejected_repeat(info, call) for call in attempts):
+        return "info"
+    if any(map(is_conflict, attempts)) and record.reads_of(deciding.invoked.value[1]):
+        return "info"
+    return deciding.outcome
+
+
+def may_be_rejected_repeat(info: RunInfo, write: Call) -> bool:
+    """Return whether the service may have said no to a proxy's repeat of a create or update that has taken effect.
+
+    A rate limit or a node that is down is no such rejection.
+    """
+    return write.verb in info.service.retried_puts and write.error in REJECTIONS
+
+
+# The rows of a register.
+
+
+def _as_read(info: RunInfo, call: Call, argument: object, result: object) -> Iterator[Operation]:
+    """Yield the rows of a call as those of a successful read."""
+    verbs = info.semantics.verbs if info.semantics else {}
+    names = [name for name in (call.invoked.f, *verbs) if info.verb_of(name) == "read"]
+    for name in names[:1]:  # Without any operation that reads, nothing is compared.
+        yield replace(call.invoked, f=name, value=argument)
+        yield replace(call.last, f=name, type="ok", value=result, error=None, status=0, refused=False)
+
+
+def _as_write(first: Call, last: Call, outcome: Outcome, argument: object) -> Iterator[Operation]:
+    """Yield the rows of one write, from the request of the `first` attempt to the response of the `last`."""
+    # The client of the first attempt may have sent other operations since, so several attempts get a process apart.
+    process = first.invoked.process if first is last else -1 - first.invoked.index
+    yield replace(first.invoked, value=argument, process=process)
+    if last.completed:
+        yield replace(last.completed, type=outcome, value=argument, process=process)

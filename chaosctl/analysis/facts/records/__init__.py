@@ -1,0 +1,1 @@
+"""What became of the records of an API that makes its own IDs."""
