@@ -33,6 +33,7 @@ STEPS = (
     "chaosctl.recording.migration.from_format_2:STEP",
     "chaosctl.recording.migration.from_format_3:STEP",
     "chaosctl.recording.migration.from_format_4:STEP",
+    "chaosctl.recording.migration.from_format_5:STEP",
 )
 """The step from each older format to the next one. It is imported only when such results are read."""
 
