@@ -22,7 +22,7 @@ from chaosctl.recording.events import events_of
 from chaosctl.recording.rate_limits import find_crowded_out
 from chaosctl.recording.recording import Recording, cached_per_recording
 from chaosctl.recording.records import NOT_SENT, Operation, Outcome
-from chaosctl.recording.semantics import KEY_NOUN
+from chaosctl.recording.semantics import KEY_NOUN, Verb
 from chaosctl.support.units import END_OF_TIME, NS_PER_S
 
 READ_ONLY_TXN = "read-only txn"
@@ -46,7 +46,7 @@ class Call(msgspec.Struct, gc=False):
     """None if the history ends before the operation does."""
     deadline_ns: int
     """A response after this time counts against availability."""
-    verb: str
+    verb: Verb
     """What the operation does, such as "read", whatever its name is (`semantics.py`)."""
     key_noun: str
     """What reports call the object on which it acts, such as "key" or "record"."""
@@ -168,7 +168,7 @@ class Call(msgspec.Struct, gc=False):
         return replace(self, completed=replace(self.last, refused=False))
 
 
-def calls_of(recording: Recording, *verbs: str) -> list[Call]:
+def calls_of(recording: Recording, *verbs: Verb) -> list[Call]:
     """Return all calls, or those with one of these verbs, in order of invocation."""
     calls = _all_calls(recording)
     return [call for call in calls if call.verb in verbs] if verbs else list(calls)
@@ -179,7 +179,7 @@ def calls_named(recording: Recording, f: str) -> list[Call]:
     return [call for call in _all_calls(recording) if call.invoked.f == f]
 
 
-def successful_calls(recording: Recording, *verbs: str, final: bool = False) -> list[Call]:
+def successful_calls(recording: Recording, *verbs: Verb, final: bool = False) -> list[Call]:
     """Return the successful calls with one of these verbs. With `final`, return only final reads."""
     successes = [call for call in calls_of(recording, *verbs) if call.outcome == "ok"]
     return [call for call in successes if call.invoked.final] if final else successes

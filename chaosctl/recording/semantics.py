@@ -7,12 +7,34 @@ names of a workload and of its operations are only labels for people. The verbs 
 """
 
 from collections.abc import Collection
+from typing import Literal, cast
 
 import msgspec
 
 from chaosctl.experiment.suggestions import unknown_name_text
 
-VERBS: dict[str, tuple[str, ...]] = {
+DataType = Literal[
+    "register", "set", "counter", "records", "queue", "lock", "log", "list-append", "rw-register", "bank", "order",
+    "account", "shop", "tasks", "consensus", "leadership", "suspects", "fenced-work", "unique-ids", "echo",
+    "application", "none",
+]  # fmt: skip
+
+DataTypeOrNone = DataType | Literal[""]
+"""It is "" for a workload that declares nothing."""
+
+DeclaredVerb = Literal[
+    "read", "write", "cas", "delete", "add", "remove", "create", "update", "list", "enqueue", "dequeue", "acquire",
+    "release", "send", "poll", "commit_offsets", "list_committed_offsets", "txn", "transfer", "audit", "buy",
+    "deposit", "withdraw", "balance", "read_ledger", "browse", "order", "track", "books", "sales", "charges",
+    "task", "propose", "learn", "who-leads", "suspects", "work", "generate", "echo",
+]  # fmt: skip
+
+ImportedVerb = Literal["drain", "get", "put", "append", "increment"]
+"""The verbs that only the histories of other tools have, such as Jepsen's `drain` of a queue."""
+
+Verb = DeclaredVerb | ImportedVerb
+
+VERBS: dict[DataType, tuple[Verb, ...]] = {
     "register": ("read", "write", "cas", "delete"),
     "set": ("read", "add", "remove"),
     "counter": ("read", "add"),
@@ -38,7 +60,7 @@ VERBS: dict[str, tuple[str, ...]] = {
 }
 """The verbs of each data type. The operations of an application differ for each experiment, so it has none."""
 
-USUAL_VERBS = {"broadcast": "add"}
+USUAL_VERBS: dict[str, Verb] = {"broadcast": "add"}
 """Without a declaration, the name of an operation is its verb, except for this name of Maelstrom."""
 
 KEY_NOUN = "key"
@@ -48,9 +70,9 @@ RECORD_NOUN = "record"
 class Semantics(msgspec.Struct, frozen=True):
     """The data type on which a workload acts, and the verb of each operation. Raises ValueError for unknown words."""
 
-    data_type: str
+    data_type: DataType
     """Such as "register", "set" or "counter"."""
-    verbs: dict[str, str]
+    verbs: dict[str, Verb]
     """The verb of each operation, by the name of the operation."""
     is_keyed: bool = True
     """Whether there are many objects. The arguments and results of registers, sets and counters are then pairs of
@@ -67,7 +89,7 @@ class Semantics(msgspec.Struct, frozen=True):
                 raise ValueError(f'the operation "{operation}" of a {self.data_type} has the {problem}')
 
     @classmethod
-    def with_usual_names(cls, data_type: str, *, is_keyed: bool = True) -> "Semantics":
+    def with_usual_names(cls, data_type: DataType, *, is_keyed: bool = True) -> "Semantics":
         """Return the declaration in which each operation has the name of its verb."""
         return cls(data_type, {verb: verb for verb in VERBS[data_type]}, is_keyed)
 
@@ -77,11 +99,12 @@ class Semantics(msgspec.Struct, frozen=True):
         return RECORD_NOUN if self.data_type == "records" else KEY_NOUN
 
 
-def verb_of(semantics: Semantics | None, operation: str) -> str:
+def verb_of(semantics: Semantics | None, operation: str) -> Verb:
     """Return the verb of an operation. Unless the workload declares one, that follows from its name."""
     if semantics is not None and operation in semantics.verbs:
         return semantics.verbs[operation]
-    return USUAL_VERBS.get(operation, operation)
+    # A name that is no verb is returned too, for the user's own checks. Ours compare it with verbs, and none is equal.
+    return USUAL_VERBS.get(operation, cast("Verb", operation))
 
 
 def is_meant_by(semantics: Semantics | None, operation: str, words: Collection[str]) -> bool:

@@ -27,7 +27,7 @@ from chaosctl.analysis.findings.result import CheckResult, passed, untested
 from chaosctl.recording.calls import Call, calls_of
 from chaosctl.recording.files.verdict_document import Overdue
 from chaosctl.recording.recording import Recording
-from chaosctl.recording.semantics import Semantics
+from chaosctl.recording.semantics import DataType, Semantics
 from chaosctl.support.units import NS_PER_S
 
 
@@ -38,7 +38,7 @@ def as_declared(recording: Recording, semantics: Semantics) -> Recording:
     return dataclasses.replace(recording, info=replace(recording.info, semantics=semantics))
 
 
-def as_single_object(recording: Recording, data_type: str, finals: list[Call]) -> Recording:
+def as_single_object(recording: Recording, data_type: DataType, finals: list[Call]) -> Recording:
     """Return the recording `as_declared` for one set or counter. An imported history gets its nodes and marks too.
 
     Its other successful reads are left out, because they show no loss, and comparing them takes long.

@@ -17,7 +17,7 @@ from chaosctl.analysis.findings.advice import not_applicable, too_few_operations
 from chaosctl.analysis.findings.result import CheckResult, untested
 from chaosctl.recording.events import was_emitted
 from chaosctl.recording.recording import Recording
-from chaosctl.recording.semantics import Semantics, is_meant_by
+from chaosctl.recording.semantics import DataType, Semantics, is_meant_by
 from chaosctl.support.user_code import is_user_file
 
 if TYPE_CHECKING:
@@ -84,7 +84,7 @@ class OfDataType:
     need, because a file that names the check has then said what the operations mean.
     """
 
-    def __init__(self, *data_types: str, is_keyed: bool | None = None) -> None:
+    def __init__(self, *data_types: DataType, is_keyed: bool | None = None) -> None:
         self.data_types = data_types
         self.is_keyed = is_keyed
 

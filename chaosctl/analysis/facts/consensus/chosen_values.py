@@ -15,10 +15,11 @@ from chaosctl.recording.event_types.consensus import Accepted, Ballot, Promised,
 from chaosctl.recording.event_types.runner import Started
 from chaosctl.recording.events import events_of
 from chaosctl.recording.recording import Recording
+from chaosctl.recording.semantics import DataType
 from chaosctl.support.grouping import first_of_each
 from chaosctl.support.units import NS_PER_S
 
-SINGLE_DECREE = "consensus"
+SINGLE_DECREE: DataType = "consensus"
 """The data type with only one slot. Every answer in it is the chosen value, or null if the node knows none."""
 
 

@@ -38,7 +38,7 @@ from chaosctl.node.messages import ErrorCode, error_name
 from chaosctl.recording.calls import Call, calls_of
 from chaosctl.recording.recording import Recording, RunInfo, cached_per_recording
 from chaosctl.recording.records import BEFORE_FIRST_ROW, REJECTED_REPEAT, Operation, Outcome
-from chaosctl.recording.semantics import RECORD_NOUN, VERBS, Semantics
+from chaosctl.recording.semantics import RECORD_NOUN, VERBS, Semantics, Verb
 from chaosctl.support.units import END_OF_TIME
 
 TOMBSTONE = "(deleted)"
@@ -76,7 +76,7 @@ def _translated(recording: Recording) -> Recording | None:
     else:
         return None
     assert info.semantics is not None, "only a declaration gives a data type"
-    as_writes = dict.fromkeys(("create", "update", "delete"), "write")
+    as_writes: dict[Verb, Verb] = {"create": "write", "update": "write", "delete": "write"}
     verbs = {name: as_writes.get(verb, verb) for name, verb in info.semantics.verbs.items() if verb != "list"}
     semantics = declare("register", verbs, info.semantics.is_keyed)
     return _with_rows(recording, sorted(rows, key=attrgetter("index")), replace(info, semantics=semantics))

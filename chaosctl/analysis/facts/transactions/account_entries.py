@@ -3,8 +3,9 @@
 from typing import NamedTuple
 
 from chaosctl.recording.calls import Call
+from chaosctl.recording.semantics import Verb
 
-ENTRY_VERBS = ("deposit", "withdraw")
+ENTRY_VERBS: tuple[Verb, ...] = ("deposit", "withdraw")
 
 
 class AccountEntry(NamedTuple):

@@ -20,8 +20,14 @@ from chaosctl.analysis.facts.transactions.balances import Legs, RunningTotal, gu
 from chaosctl.recording.calls import Call, calls_of
 from chaosctl.recording.recording import Recording, cached_per_recording
 from chaosctl.recording.records import BEFORE_FIRST_ROW
+from chaosctl.recording.semantics import DataTypeOrNone, Verb
 
-DEBIT_BY_DATA_TYPE = {"account": "withdraw", "bank": "transfer", "order": "buy", "shop": "order"}
+DEBIT_BY_DATA_TYPE: dict[DataTypeOrNone, Verb] = {
+    "account": "withdraw",
+    "bank": "transfer",
+    "order": "buy",
+    "shop": "order",
+}
 """The verb of each data type that takes money or goods from an account."""
 
 MIN_REJECTIONS = 10
