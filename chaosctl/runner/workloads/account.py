@@ -17,6 +17,7 @@ from itertools import count
 from random import Random
 from typing import Any, ClassVar
 
+from chaosctl.node.facts import Facts
 from chaosctl.node.pattern import Amount
 from chaosctl.recording.semantics import Semantics
 from chaosctl.runner.workloads.workload import (
@@ -59,6 +60,9 @@ class AccountOptions(WorkloadOptions, frozen=True):
             "withdraw": 1 - self.reads - self.deposits,
             "read_ledger": 0,
         }
+
+    def facts(self) -> Facts:
+        return Facts(opening_balance=self.balance)
 
 
 class Account(Workload):

@@ -22,6 +22,7 @@ from typing import Annotated, Any, ClassVar
 
 import msgspec
 
+from chaosctl.node.facts import Facts
 from chaosctl.node.pattern import MAX_COUNT, Amount
 from chaosctl.recording.semantics import Semantics
 from chaosctl.runner.workloads.workload import (
@@ -111,6 +112,11 @@ class BankOptions(WorkloadOptions, frozen=True):
 
     def shares(self) -> dict[str, float]:
         return {"audit": self.audits, "transfer": 1 - self.audits}
+
+    def facts(self) -> Facts:
+        if self.balance is None:
+            return Facts()
+        return Facts(opening_balances={f"a{number}": self.balance for number in range(self.accounts)})
 
 
 class Bank(AuditedWorkload):

@@ -19,6 +19,7 @@ from random import Random
 from typing import Any, ClassVar
 
 from chaosctl.analysis.facts.data.locks import NOT_HOLDER_ERRORS
+from chaosctl.node.facts import Facts
 from chaosctl.node.pattern import Duration
 from chaosctl.recording.semantics import Semantics
 from chaosctl.runner.workloads.workload import (
@@ -45,6 +46,9 @@ class LockOptions(WorkloadOptions, frozen=True):
     lease: Duration = 0.0
     """After this time, the service must give the lock to another owner. Clients test that by abandoning locks, if the
     lease is no longer than `recovery_timeout`. 0: only a release frees the lock."""
+
+    def facts(self) -> Facts:
+        return Facts(lease_s=self.lease)
 
 
 class LockWorkload(Workload):

@@ -36,6 +36,7 @@ from typing import Annotated, Any, ClassVar
 import msgspec
 from msgspec.structs import replace
 
+from chaosctl.node.facts import Facts
 from chaosctl.recording.record_fields import FieldReport
 from chaosctl.recording.record_versions import VERSION, Version, VersionedValue
 from chaosctl.recording.semantics import Semantics
@@ -129,6 +130,11 @@ class RecordsOptions(WorkloadOptions, frozen=True):
 
     def shares(self) -> dict[str, float]:
         return {f: 0 for f in OPERATIONS if f not in self.sends}
+
+    def facts(self) -> Facts:
+        return Facts(
+            update_refuses_deleted=self.update_refuses_deleted, update_sends_version="update" in self.versioned
+        )
 
 
 @dataclass(eq=False)
