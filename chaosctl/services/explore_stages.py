@@ -24,6 +24,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from time import monotonic
 
+from chaosctl.analysis.facts.run.fault_impact import tolerated_without_effect
 from chaosctl.analysis.facts.run.phases import Phases
 from chaosctl.analysis.findings.blame import blame_of
 from chaosctl.experiment.fault_table import FaultTable, fault_names
@@ -39,7 +40,6 @@ from chaosctl.recording.events import events_of
 from chaosctl.recording.files.folder import REPRODUCTION_FILE, write_text
 from chaosctl.recording.files.stored_run import read_run
 from chaosctl.reports.details.limits import not_tried, untested_notes
-from chaosctl.reports.timeline.steps import ineffective_faults
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.result import RunResult
@@ -344,7 +344,7 @@ class _DrawnRuns:
         for name in skipped:  # Either a drawn fault, whose name ends with a number, or a whole kind such as "clock".
             self._left_out.add(_without_number(name) if name in drawn_names else name)
 
-        untested = skipped.union(ineffective_faults(run.recording))
+        untested = skipped.union(row.name for row in tolerated_without_effect(run.recording))
         for ended in events_of(run.recording, StepEnded):
             for fault in steps[ended.number - 1].faults:
                 if fault.name not in untested:

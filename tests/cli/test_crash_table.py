@@ -147,7 +147,7 @@ def test_report_says_that_the_point_after_an_rpc_follows_the_response():
     example = printed_example("tcc", step_after("tcc", "coordinator", "the first Try").when)
     recording, _ = simulate("tcc", example, "4s")
     crash = next(row for row in recording.faults if row.phase == "applied")
-    assert circumstances_of(crash, recording.events) == ' after the response to "try"'
+    assert circumstances_of(crash, recording) == ' after the response to "try"'
 
 
 @pytest.mark.parametrize("pattern", ["outbox", "transactional-message"])

@@ -215,7 +215,7 @@ def cited_case(finding: CheckResult, recording: Recording) -> Case:
     seen_ns = _cited_answer_ns(finding, recording) if is_dated else None
     if seen_ns is None and finding.shown_by_ns is not None:
         return _case_between(finding.shown_by_ns, finding.shown_by_ns, recording)
-    calls = _cited_calls(finding, recording)
+    calls = cited_calls(finding, recording)
     if miss := _miss_among(calls, finding, recording, seen_ns or END_OF_TIME):
         return _case_of_miss(miss)
     since_ns = _last_good_ns(calls, finding, recording)
@@ -224,7 +224,8 @@ def cited_case(finding: CheckResult, recording: Recording) -> Case:
     return _case_between(since_ns, seen_ns, recording)
 
 
-def _cited_calls(finding: CheckResult, recording: Recording) -> list[Call]:
+def cited_calls(finding: CheckResult, recording: Recording) -> list[Call]:
+    """Return the operations of a finding's evidence."""
     rows = {row for piece in finding.evidence for row in piece.operations}
     return [call for call in calls_of(recording) if not rows.isdisjoint((call.invoked.index, call.last.index))]
 

@@ -16,6 +16,7 @@ from chaosctl.analysis.facts.consensus.chosen_values import (
     was_chosen_before,
 )
 from chaosctl.analysis.facts.run.fault_commands import commands_by_occurrence
+from chaosctl.analysis.facts.run.fault_impact import effective_occurrences
 from chaosctl.analysis.facts.run.node_lifetimes import nodes_down_at
 from chaosctl.analysis.facts.run.phases import Phases, fault_periods
 from chaosctl.analysis.findings.advice import setting_for_length, setting_for_start
@@ -68,7 +69,6 @@ class _FaultHistory:
         self.occurrences = {row.occurrence for row in rows}
         self.starts = [row for row in rows if row.phase == "applied"]
         self.missed_starts = [MissedStart(row.why, row.advice) for row in rows if row.phase == "never" and row.why]
-        self.had_effect = any(row.touched for row in rows if row.phase == "healed")
 
     def gap(self, why: str, advice: str = "", settings: tuple[str, ...] = ()) -> CoverageGap:
         """Return that the fault had no effect. `why` continues its name, and neither text has a full stop."""
@@ -80,7 +80,7 @@ def gaps_of_ineffective_faults(recording: Recording) -> Iterator[CoverageGap]:
     """Yield a reason for each fault that never started, or had no effect in any of its occurrences."""
     applied = [row for row in recording.faults if row.phase == "applied"]
     disk_faults = {row.name for row in applied if _needs_disk_calls(recording, row.fault)}
-    any_effect = any(row.touched for row in recording.faults)
+    any_effect = bool(effective_occurrences(recording))
     has_exact_advice = disk_faults or any(row.fault.selected_port() for row in applied)
     if not recording.info.sees_messages and applied and not any_effect and not has_exact_advice:
         # The nodes may share their state in a way that no partition cuts, so we advise a crash instead. A disk fault
@@ -146,7 +146,7 @@ def _missed_effect(recording: Recording, history: _FaultHistory, *, needs_disk_c
     if why := _why_nothing_to_lose(recording, history):
         gap = history.gap(f"could lose no data: {why}", "Let the program keep its files there, or remove `disk`")
         return gap._replace(depends_on_timing=False)
-    if history.had_effect:
+    if history.occurrences & effective_occurrences(recording):
         return None
     if isinstance(fault, Disk) and needs_disk_calls:
         why, advice = MISSED_CALLS[fault.mode]

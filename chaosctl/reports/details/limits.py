@@ -22,6 +22,7 @@ from chaosctl.analysis.facts.consensus.leadership import successor_terms
 from chaosctl.analysis.facts.records.reused_ids import unjudged_records
 from chaosctl.analysis.facts.requests.drains import drains_of, refused_connection_count
 from chaosctl.analysis.facts.run.damaged_files import damaged_nodes, failed_final_reads, nodes_that_stayed_down
+from chaosctl.analysis.facts.run.fault_impact import tolerated_without_effect
 from chaosctl.analysis.facts.run.phases import FaultPeriod, Phases
 from chaosctl.analysis.facts.run.trials import has_ended_trial
 from chaosctl.analysis.facts.transactions.effects import final_reading
@@ -53,7 +54,6 @@ from chaosctl.recording.event_types.runner import (
 )
 from chaosctl.recording.events import events_of, node_events
 from chaosctl.recording.recording import Recording
-from chaosctl.reports.timeline.steps import ineffective_faults
 from chaosctl.reports.wording.fault_text import describe_damage
 from chaosctl.reports.wording.formatting import seconds_text
 from chaosctl.reports.wording.numbers import value_text
@@ -104,6 +104,17 @@ def untested(recording: Recording) -> Iterator[str]:
         yield f"damage to a file of {', '.join(sorted(spared))}: only a minority may be damaged in a run"
     for traffic in events_of(recording, UnlabelledTraffic):
         yield f"some traffic: {as_clause(traffic.why)}"
+
+
+def ineffective_faults(recording: Recording) -> dict[str, str]:
+    """Return the faults that tested nothing and yet allow a verdict, by name, each with the reason."""
+    reasons = {}
+    for row in tolerated_without_effect(recording):
+        if row.met_no_traffic:
+            reasons[row.name] = "chaosctl saw no traffic between these nodes"
+        else:
+            reasons[row.name] = row.why or "it had no effect"
+    return reasons
 
 
 def not_tried(recording: Recording) -> dict[str, str]:

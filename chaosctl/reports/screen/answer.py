@@ -18,6 +18,7 @@ from chaosctl.analysis.checks import DURABILITY, STAYS_READABLE
 from chaosctl.analysis.checks.consensus.stale_leaders import Fencing
 from chaosctl.analysis.checks.data_types.readable_records import describe_first_error
 from chaosctl.analysis.checks.evidence import at_time
+from chaosctl.analysis.facts.run.fault_impact import effective_occurrences
 from chaosctl.analysis.facts.run.phases import FaultPeriod
 from chaosctl.analysis.facts.run.steps import early_stop
 from chaosctl.analysis.facts.visibility import visibility_of
@@ -170,10 +171,9 @@ def _brief_pass(run: StoredRun) -> str:
 
 def has_tested_nothing(run: StoredRun) -> bool:
     """Return whether the verdict is unknown, and none of the run's faults had an effect."""
-    rows = run.recording.faults
     if run.verdict is None or run.verdict.verdict is not Verdict.UNKNOWN or not run.recording.complete:
         return False
-    return bool(rows) and not any(row.phase == "healed" and row.touched for row in rows)
+    return bool(run.recording.faults) and not effective_occurrences(run.recording)
 
 
 def _exception_clause(run: StoredRun) -> str:

@@ -9,7 +9,7 @@
 Each step is a row of the recording, and comes from one of three sources:
 
 - The *evidence* of the gravest failed check shows the violation. It is quoted as the check wrote it.
-- The *faults* are its proven causes, or its suspects if none is proven (`findings/blame.py`).
+- The *faults* are its proven causes, or its suspects if none is proven, as `findings/suspects.py` ranks them.
 - The *reactions* are what happened on the way from the one to the other, as the sequence diagram has traced it.
 
 The same order of priority fills the lines for every system, so no pattern needs a rule of its own.
@@ -25,8 +25,7 @@ from typing import NamedTuple
 from chaosctl.analysis.facts.consensus.leadership import successor_terms
 from chaosctl.analysis.facts.requests.request_flow import CLIENT
 from chaosctl.analysis.facts.run.phases import FaultPeriod
-from chaosctl.analysis.findings.blame import blame_of
-from chaosctl.analysis.findings.onset import onset_of
+from chaosctl.analysis.findings.suspects import suspects_of_check
 from chaosctl.faults.node_faults import Crash
 from chaosctl.faults.row import ForeignFault
 from chaosctl.faults.wording import Names
@@ -38,7 +37,7 @@ from chaosctl.recording.recording import Recording
 from chaosctl.reports.details.anomalies import failed_checks
 from chaosctl.reports.screen.blocks import StepLine
 from chaosctl.reports.sequence.diagram import Diagram
-from chaosctl.reports.sequence.excerpt.scope import scope_of_failure
+from chaosctl.reports.sequence.excerpt.scope import telling_calls
 from chaosctl.reports.sequence.of_run import diagram_of
 from chaosctl.reports.sequence.steps import Arrow, Note, StepRank
 from chaosctl.reports.sequence.words import circumstances_of
@@ -96,7 +95,7 @@ def steps_of(run: StoredRun) -> list[StepLine]:
     findings = _findings(check)
     # A later fault may have done more damage, but not the damage that these steps tell.
     seen_ns = max((moment.time_ns for moment in [*evidence, *findings]), default=END_OF_TIME)
-    periods = [fault for fault in _faults_that_matter(run, name) if fault.start_ns <= seen_ns]
+    periods = [fault for fault, _ in suspects_of_check(run, name) if fault.start_ns <= seen_ns]
     faults = _starts_of(run.recording, periods)
     is_told_by_requests = check.conflict_ns is not None and run.recording.info.has_real_programs
     reactions = [] if is_told_by_requests else _reactions(run.recording, diagram, periods, [*evidence, *findings])
@@ -149,8 +148,8 @@ def _timed_pieces(recording: Recording, check: CheckResult, diagram: Diagram) ->
     The diagram also knows if a node responded just before its crash. At the arrival of that response, it would seem to
     come from a node that is down.
     """
-    calls = scope_of_failure(recording, check).evidence.calls
-    call_by_row = {row.index: call for call in calls.values() for row in call.rows}
+    calls = telling_calls(recording, check)
+    call_by_row = {row.index: call for call in calls for row in call.rows}
     responded_ns = _response_times_ns(diagram)
     pieces = []
     for piece in check.evidence:
@@ -189,18 +188,6 @@ def _findings(check: CheckResult) -> list[_Moment]:
 # The faults.
 
 
-def _faults_that_matter(run: StoredRun, check: str) -> list[FaultPeriod]:
-    """Return first the faults that stop a node, and last the commands. Within each kind, the latest comes first."""
-    blame = blame_of(run, check)
-    if run.recording.info.has_real_programs and onset_of(failed_checks(run)[check], run.recording).needs_no_fault:
-        return []
-
-    def priority(fault: FaultPeriod) -> tuple[bool, bool, int]:
-        return not fault.row.fault.stops_node_as, fault.row.fault.is_instant, -fault.start_ns
-
-    return sorted(blame.causes or blame.suspects, key=priority)
-
-
 def _starts_of(recording: Recording, faults: Sequence[FaultPeriod]) -> list[_Moment]:
     """Return when each fault struck. For one that waits for a certain message, that is later than its start."""
     struck_ns = {fact.occurrence: fact.time_ns for fact in facts_about_faults(recording) if fact.kind != "recovery"}
@@ -225,7 +212,7 @@ def _fault_text(recording: Recording, fault: FaultPeriod) -> str:
         if row.fault.lifeline_notes and not row.fault.file_point:
             if isinstance(row.fault, Crash):  # The circumstances tell what it has lost.
                 text = printable(row.fault.stop_clause(row, Names(recording.info.nodes, shown_roles, is_past=True)))
-            text += circumstances_of(row, recording.events)
+            text += circumstances_of(row, recording)
         if text_width(text) <= MAX_WIDTH:
             break
     return text

@@ -40,6 +40,7 @@ class Notes:
     """Draws what happens to nodes, and what they report."""
 
     def __init__(self, recording: Recording, excerpt: Excerpt) -> None:
+        self._recording = recording
         self._info = recording.info
         self._excerpt = excerpt
         self._faults = {fault.row.occurrence: fault for fault in Phases.of(recording).faults}
@@ -99,9 +100,8 @@ class Notes:
     def _start_note(self, row: FaultRow, fault: FaultPeriod, rank: StepRank) -> Note:
         style = row.fault.lifeline_notes
         if style and self._hits_only_nodes(fault):
-            events = [event.row for event in self._excerpt.logs.events]
             words = "SIGTERM" if row.fault.is_graceful_shutdown() else style.start_words
-            text = printable(words + circumstances_of(row, events))
+            text = printable(words + circumstances_of(row, self._recording))
             return Note(time_ns=row.time, lifelines=tuple(fault.row.targets), text=text, kind=style.sign, rank=rank)
 
         if row.fault.targets_certain_messages(fault.row) and not self._excerpt.scope.shows_each_fault:

@@ -17,6 +17,7 @@ from typing import NamedTuple
 from chaosctl.analysis.facts.consensus.leadership import terms_of
 from chaosctl.analysis.facts.requests.request_flow import CLIENT, first_request
 from chaosctl.analysis.facts.run.phases import FaultPeriod, Phases
+from chaosctl.analysis.findings.suspects import suspects_of_check
 from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import RUNNER
 from chaosctl.recording.calls import calls_of
@@ -102,18 +103,18 @@ def trace_of(run: StoredRun) -> Diagram | None:
     return whole_diagram(recording, names, named, trace.CAPTION if named == rows else trace.CAPTION_WITH_NAMES)
 
 
-def _of_one_incident(run: StoredRun) -> list[CheckResult]:
+def _of_one_incident(run: StoredRun) -> dict[str, CheckResult]:
     """Return the gravest failed check, and the others unless they name another incident of its kind.
 
     A broken rule of the protocol is often the bug itself, and the gravest check sees only its consequence.
     """
-    checks = list(failed_checks(run).values())
-    told = checks[0].incident
-    kept = []
-    for check in checks:
-        is_of_another = told and check.incident and check.incident.kind == told.kind and check.incident != told
+    checks = failed_checks(run)
+    main = next(iter(checks.values())).incident
+    kept = {}
+    for name, check in checks.items():
+        is_of_another = main and check.incident and check.incident.kind == main.kind and check.incident != main
         if not is_of_another:
-            kept.append(check)
+            kept[name] = check
     return kept
 
 
@@ -143,7 +144,7 @@ def _excerpt_of(run: StoredRun, failure: _Failure | None) -> Excerpt:
     if failure.is_threshold:
         return excerpt_of_threshold(run.recording, failure.result)
     others = [check for name, check in failed_checks(run).items() if name != failure.name]
-    return excerpt_of_check(run.recording, failure.result, others)
+    return excerpt_of_check(run.recording, failure.result, suspects_of_check(run, failure.name), others)
 
 
 def _with_violation(diagram: Diagram, failure: _Failure, info: RunInfo) -> Diagram:

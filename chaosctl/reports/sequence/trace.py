@@ -24,6 +24,7 @@ from typing import Any
 from chaosctl.analysis.facts.requests.request_flow import CLIENT
 from chaosctl.analysis.facts.run.node_lifetimes import own_exits
 from chaosctl.analysis.facts.transactions.balances import final_audits, opening_balances
+from chaosctl.analysis.findings.suspects import suspects_of_check
 from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import RUNNER
 from chaosctl.recording.calls import calls_of, workload_calls
@@ -63,7 +64,7 @@ CAPTION_WITH_NAMES = '"!" marks evidence, and $1 names a value. See `chaosctl re
 class TraceSteps:
     """Turns all `entries` of a shrunk run into steps. `checks` have failed, and the first is the one to explain."""
 
-    def __init__(self, run: StoredRun, entries: Sequence[Entry], checks: Sequence[CheckResult]) -> None:
+    def __init__(self, run: StoredRun, entries: Sequence[Entry], checks: dict[str, CheckResult]) -> None:
         recording = run.recording
         self._info = recording.info
         self._opening_balances = opening_balances(recording)
@@ -71,7 +72,7 @@ class TraceSteps:
         self._final_reads = {call.invoked.index for call in calls_of(recording) if call.invoked.final}
         self._actions = [entry for entry in entries if isinstance(entry, Action)]
 
-        scopes = [scope_of_failure(recording, check) for check in checks]
+        scopes = [scope_of_failure(recording, check, suspects_of_check(run, name)) for name, check in checks.items()]
         self._evidence = [scope.evidence for scope in scopes]
         self._cited_calls: set[int] = set().union(*(evidence.calls for evidence in self._evidence))
         self._cited = set(filter(self._is_cited, self._actions))

@@ -17,12 +17,12 @@ from dataclasses import dataclass
 from itertools import chain
 from typing import NamedTuple
 
+from chaosctl.analysis.facts.run.fault_impact import ineffective_occurrences, tolerated_without_effect
 from chaosctl.analysis.facts.run.phases import FaultPeriod, Phases
+from chaosctl.analysis.facts.run.recovery import has_lasting_outage, has_recovered
 from chaosctl.analysis.facts.run.steps import RecordedStep, recorded_steps
 from chaosctl.analysis.findings.blame import blame_of
 from chaosctl.analysis.metrics.consistency import lost_writes
-from chaosctl.recording.event_types.runner import NotRecovered
-from chaosctl.recording.events import events_of
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.recording import Recording
 from chaosctl.reports.details.anomalies import lost_write_times_ns
@@ -32,8 +32,6 @@ from chaosctl.reports.timeline.steps import (
     StepRow,
     calls_between,
     effect_text,
-    has_recovered,
-    ineffective_faults,
     step_headings,
     step_row,
 )
@@ -128,7 +126,7 @@ def fault_timeline_of(run: StoredRun) -> FaultTimeline | None:
     details = _details_between(borders_ns, facts_of(run))
     lost_counts = _lost_counts(run, groups, borders_ns)
     blamed = {fault.row.occurrence for fault in blame_of(run).causes}
-    not_tried = ineffective_faults(recording)
+    not_tried = {row.name for row in tolerated_without_effect(recording)}
     entries = []
     for number, group in enumerate(groups, 1):
         is_blamed = any(fault.row.occurrence in blamed for fault in group.faults)
@@ -196,7 +194,7 @@ def _lost_counts(run: StoredRun, groups: Sequence[_FaultGroup], borders_ns: Sequ
 def _has_failed_to_recover(recording: Recording, group: _FaultGroup) -> bool:
     if group.step:
         return not has_recovered(recording, group.step)
-    return any(group.start_ns <= event.since_ns < group.until_ns for event in events_of(recording, NotRecovered))
+    return has_lasting_outage(recording, group.start_ns, group.until_ns)
 
 
 def _cells(run: StoredRun, group: _FaultGroup, not_tried: Container[str]) -> StepRow:
@@ -229,11 +227,10 @@ def _timed_row(run: StoredRun, fault: FaultPeriod, until_ns: int, *, gave_up: bo
 
 def _action(recording: Recording, faults: Sequence[FaultPeriod]) -> str:
     """Return "messages from n1 to n2 are held back; meanwhile n1 (leader) crashes"."""
-    ineffective = {row.occurrence for row in recording.faults if row.phase == "healed" and not row.touched}
     clauses = []
     for fault in faults:
         clause = fault_clause(fault.row, recording.info.nodes, roles_at(recording, fault.row, fault.start_ns))
-        if fault.row.occurrence in ineffective:
+        if fault.row.occurrence in ineffective_occurrences(recording):
             clause += ", which affects nothing"
         if fault.commands.has_only_failed_starts:
             clause = describe_failed_start(fault.row)

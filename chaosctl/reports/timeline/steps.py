@@ -8,26 +8,24 @@ Each row says what the clients saw from the start of a fault until the recovery:
 """
 
 from bisect import bisect_left
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Sequence
 from operator import attrgetter
 from typing import NamedTuple, get_args
 
 from chaosctl.analysis.facts.consensus.leadership import leader_failures, terms_of
 from chaosctl.analysis.facts.run.phases import FaultPeriod
+from chaosctl.analysis.facts.run.recovery import has_recovered
 from chaosctl.analysis.facts.run.steps import RecordedStep
 from chaosctl.analysis.metrics.demand import Result, demand_of
 from chaosctl.analysis.metrics.outage_estimate import notable_outages
 from chaosctl.analysis.metrics.outages import outages_of
-from chaosctl.recording.calls import Call, calls_of
-from chaosctl.recording.event_types.runner import NotRecovered
-from chaosctl.recording.events import events_of
+from chaosctl.recording.calls import Call
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.recording import Recording, cached_per_recording
 from chaosctl.reports.timeline.outage_words import outage_text
 from chaosctl.reports.wording.formatting import SLICE_LABELS, join_nonempty, seconds_text
 from chaosctl.support.text import printable
-from chaosctl.support.units import END_OF_TIME
 
 
 class StepRow(NamedTuple):
@@ -58,11 +56,6 @@ def step_row(run: StoredRun, step: RecordedStep) -> StepRow:
         effect=effect_text(run, step.faults, step.end.time),
         recovery=f"recovered within {waited}" if has_recovered(run.recording, step) else failure,
     )
-
-
-def has_recovered(recording: Recording, step: RecordedStep) -> bool:
-    """Return whether the system served again after a step, and its old data could still be read."""
-    return step.end.has_recovered and step.end.time < _unreadable_since_ns(recording)
 
 
 def effect_text(run: StoredRun, faults: Sequence[FaultPeriod], until_ns: int) -> str:
@@ -104,48 +97,6 @@ def _leaders_text(recording: Recording, fault: FaultPeriod, until_ns: int) -> st
     if successor is None:
         return "no new leader"
     return printable(f"{successor.node} leader after {seconds_text(max(0, successor.start_ns - fault.start_ns))}")
-
-
-@cached_per_recording
-def _unreadable_since_ns(recording: Recording) -> int:
-    """Return since when some read failed every time until the end of the run, or END_OF_TIME if none did.
-
-    The runner considers a system recovered once it serves new data, and goes on to the next fault. But the fault may
-    have made old data unreadable for good. That shows only in the final reads, which clients make at the end of the
-    run. We look back from there to find when the failures began, so that the table does not claim a recovery after
-    that.
-    """
-    nodes = {failure.node for outage in events_of(recording, NotRecovered) for failure in outage.unserved}
-    # For each request (node, operation, argument), the calls that went unanswered since it last got an answer.
-    failures: defaultdict[tuple[str, str, str], list[Call]] = defaultdict(list)
-    for call in calls_of(recording):
-        request = call.node, call.invoked.f, repr(call.invoked.value)
-        if call.has_result:
-            failures.pop(request, None)
-        elif call.node in nodes:
-            failures[request].append(call)
-
-    failed_to_the_end = [calls for calls in failures.values() if calls[-1].invoked.final]
-    return min((calls[0].invoked.time for calls in failed_to_the_end), default=END_OF_TIME)
-
-
-def ineffective_faults(recording: Recording) -> dict[str, str]:
-    """Return the faults of a stepwise run that tested nothing, by name, each with the reason.
-
-    A fault without an effect normally makes the verdict unknown, and is not listed here. We list the two exceptions: a
-    fault between nodes that had no traffic, and a fault that chaosctl drew at random.
-    """
-    info = recording.info
-    if not info.setup.waits_for_recovery:
-        return {}
-    reasons = {}
-    for row in recording.faults:
-        had_no_effect = row.phase == "never" or (row.phase == "healed" and not row.touched)
-        if row.met_no_traffic:
-            reasons[row.name] = "chaosctl saw no traffic between these nodes"
-        elif info.setup.has_drawn_faults and had_no_effect:
-            reasons[row.name] = row.why or "it had no effect"
-    return reasons
 
 
 def _results_text(recording: Recording, calls: list[Call]) -> str:

@@ -5,7 +5,8 @@ from pathlib import Path
 from chaosctl.analysis.facts.run.steps import recorded_steps
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.recording import Recording
-from chaosctl.reports.timeline.steps import StepRow, ineffective_faults, step_row
+from chaosctl.reports.details.limits import ineffective_faults
+from chaosctl.reports.timeline.steps import StepRow, step_row
 
 
 def step_rows(recording: Recording) -> list[StepRow]:

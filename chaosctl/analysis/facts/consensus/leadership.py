@@ -11,6 +11,7 @@ A real program reports nothing, so chaosctl *polls* it. Each change then happene
 and its event has the length of that interval as `within_ns`.
 """
 
+from bisect import bisect_left
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 from itertools import pairwise
@@ -21,7 +22,7 @@ import msgspec
 
 from chaosctl.analysis.facts.consensus.named_leaders import named_leaders
 from chaosctl.analysis.facts.run.node_lifetimes import unpaused_spans
-from chaosctl.analysis.facts.run.phases import FaultPeriod, end_of_run_ns, fault_periods
+from chaosctl.analysis.facts.run.phases import FaultPeriod, Phases, end_of_run_ns, fault_periods
 from chaosctl.node.event import LEADER_ANSWER, LEADER_CONFIRMED, LEADER_SILENT
 from chaosctl.node.messages import RUNNER
 from chaosctl.recording.event_types import RecordedEvent
@@ -113,6 +114,20 @@ def successor_terms(recording: Recording) -> list[LeaderTerm]:
     """Return the terms with which the leadership moved to another node."""
     terms = [term for term in terms_of(recording) if not term.is_empty]
     return [new for old, new in pairwise(terms) if new.node != old.node]
+
+
+@cached_per_recording
+def deposing_occurrences(recording: Recording) -> set[int]:
+    """Return the faults that have deposed a leader: they were aimed at it, and another node took over meanwhile."""
+    terms = [term for term in terms_of(recording) if not term.is_empty]
+    occurrences = set()
+    for fault in Phases.of(recording).faults:
+        earlier_count = bisect_left(terms, fault.start_ns, key=attrgetter("start_ns"))
+        if 0 < earlier_count < len(terms):
+            old, new = terms[earlier_count - 1], terms[earlier_count]
+            if old.node in fault.row.targets and new.node != old.node and new.start_ns <= fault.end_ns:
+                occurrences.add(fault.row.occurrence)
+    return occurrences
 
 
 @cached_per_recording

@@ -9,6 +9,7 @@ from itertools import compress, takewhile
 from operator import attrgetter
 
 from chaosctl.analysis.facts.consensus.leadership import terms_of
+from chaosctl.analysis.facts.run.fault_impact import MAX_TRIGGER_NS
 from chaosctl.analysis.facts.run.phases import FaultPeriod
 from chaosctl.faults.node_faults import Operator
 from chaosctl.node.variables import VARIABLES_CHANGED
@@ -18,7 +19,6 @@ from chaosctl.recording.spans import Span
 from chaosctl.reports.sequence.excerpt.scope import MARGIN_NS, ExcerptScope
 from chaosctl.reports.sequence.threads import Action, Emitted, Entry, TracedMessage, work_id
 from chaosctl.reports.sequence.tracing import entries_within
-from chaosctl.reports.sequence.words import MAX_TRIGGER_NS
 from chaosctl.support.units import NS_PER_MS
 
 SHORT_MARGIN_NS = 100 * NS_PER_MS

@@ -1,15 +1,17 @@
 """Chooses what an excerpt is about: its faults, its evidence and its time span. This needs no log of messages.
 
-If a check failed, the span reaches from the faults to blame to the check's evidence. Otherwise it covers the first
+If a check failed, the span reaches from the suspected faults to the check's evidence. Otherwise it covers the first
 fault and the recovery.
 """
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import chain
+from operator import attrgetter
 
 from chaosctl.analysis.facts.run.phases import FaultPeriod, Phases
 from chaosctl.analysis.facts.run.steps import recorded_steps
+from chaosctl.analysis.findings.suspects import RankedFault
 from chaosctl.recording.calls import Call, calls_of, workload_calls
 from chaosctl.recording.files.verdict_document import CheckResult, Evidence
 from chaosctl.recording.recording import Recording, cached_per_recording
@@ -103,14 +105,14 @@ def has_few_calls(recording: Recording) -> bool:
 # The scope of a failure.
 
 
-def scope_of_failure(recording: Recording, check: CheckResult) -> ExcerptScope:
-    """Return the faults to blame and the evidence to draw.
+def scope_of_failure(recording: Recording, check: CheckResult, suspects: Sequence[RankedFault]) -> ExcerptScope:
+    """Return the first of the ranked `suspects`, and the evidence to draw.
 
     Suppose that a write at 1 s is lost in a crash from 2 s to 3 s, and a final read shows that at 9 s. Evidence after
     the load does not extend the span, which is the crash plus MARGIN_NS. The write and the read are still drawn.
     """
     phases = Phases.of(recording)
-    calls = _cited_calls(recording, check)
+    calls = telling_calls(recording, check)
     times_ns = [piece.time_ns for piece in check.evidence if piece.time_ns is not None]
     for call in calls:
         times_ns += [row.time for row in call.rows]
@@ -121,14 +123,17 @@ def scope_of_failure(recording: Recording, check: CheckResult) -> ExcerptScope:
     # The same goes for evidence without any time.
     has_evidence_after_run = len(in_run_ns) < len(times_ns)
     is_seen_at_the_end = has_evidence_after_run or not times_ns or check.overdue is not None
-    faults = _faults_to_blame(phases, check, first_ns, last_ns, is_seen_at_the_end=is_seen_at_the_end)
+    shown = suspects[:MAX_FAULTS]
+    faults = sorted((each.fault for each in shown), key=attrgetter("row.occurrence"))
+    # A suspect from long before gets its rows, but must not stretch the span, whose logs are read.
+    concurrent = [each.fault for each in shown if each.suspicion.is_concurrent or each is shown[0]]
 
     start_ns, end_ns = first_ns, last_ns
-    if faults:
+    if concurrent:
         # A fault that is active from time 0 is a condition of the whole run, and does not begin the excerpt.
-        start_ns = min((fault.start_ns for fault in faults if fault.start_ns > 0), default=0)
+        start_ns = min((fault.start_ns for fault in concurrent if fault.start_ns > 0), default=0)
         if is_seen_at_the_end:
-            end_ns = max(last_ns, *(fault.end_ns + MARGIN_NS for fault in faults))
+            end_ns = max(last_ns, *(fault.end_ns + MARGIN_NS for fault in concurrent))
     evidence = _shown_evidence(check, calls, last_ns=max(times_ns, default=0))
     seen_ns = max(evidence.last_ns, phases.end_ns) if is_seen_at_the_end else evidence.last_ns
     return ExcerptScope(start_ns, end_ns, faults, replace(evidence, seen_ns=seen_ns))
@@ -146,31 +151,7 @@ def _shown_evidence(check: CheckResult, calls: list[Call], last_ns: int) -> Show
     )
 
 
-def _faults_to_blame(
-    phases: Phases, check: CheckResult, first_ns: int, last_ns: int, *, is_seen_at_the_end: bool
-) -> list[FaultPeriod]:
-    """Return the faults that the check names, or else those active during its evidence, or else the nearest one."""
-    occurrences = set().union(*(piece.faults for piece in check.evidence))
-    named = [fault for fault in phases.faults if fault.row.occurrence in occurrences]
-    if named:
-        return named[-MAX_FAULTS:]
-    if check.conflict_ns is not None:
-        since_ns, until_ns = check.conflict_ns
-        met = [fault for fault in phases.faults if fault.start_ns <= until_ns and since_ns <= fault.end_ns]
-        return met[-MAX_FAULTS:]
-
-    begun = [fault for fault in phases.faults if fault.start_ns <= last_ns]
-    active = [fault for fault in begun if fault.end_ns >= first_ns]
-    if active:
-        return active[-MAX_FAULTS:]
-
-    upcoming = phases.faults[len(begun) :]
-    if upcoming and is_seen_at_the_end:
-        return [upcoming[0]]
-    return begun[-1:]
-
-
-def _cited_calls(recording: Recording, check: CheckResult) -> list[Call]:
+def telling_calls(recording: Recording, check: CheckResult) -> list[Call]:
     """Return the few operations of the evidence that explain a failure best."""
     by_row = calls_by_row(recording)
     if check.contradiction is not None:
@@ -253,7 +234,9 @@ def with_earlier_faults(recording: Recording, scope: ExcerptScope) -> ExcerptSco
         return scope
     end_ns = max(scope.end_ns, scope.evidence.last_ns)
     added = [fault for fault in faults if fault.start_ns <= end_ns and fault not in scope.faults]
-    near_ns = [fault.start_ns for fault in added if fault.start_ns >= scope.end_ns - MAX_PRELUDE_NS]
+    # As in `scope_of_failure`, a fault that has been active since time 0 does not begin the excerpt.
+    preludes = [fault for fault in added if fault.start_ns > 0 or fault.end_ns < scope.start_ns]
+    near_ns = [fault.start_ns for fault in preludes if fault.start_ns >= scope.end_ns - MAX_PRELUDE_NS]
     start_ns = min([scope.start_ns, *near_ns])
     return replace(scope, start_ns=start_ns, faults=[*scope.faults, *added], shows_each_fault=True)
 
