@@ -25,6 +25,8 @@ from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.planning import plan_of
 from chaosctl.runner.subjects import subject_of
+from chaosctl.runner.workloads.parts.probing import Probing
+from chaosctl.runner.workloads.parts.scripts import Scripts
 from chaosctl.services.experiment.application_model import ApplicationExperiment
 from chaosctl.services.experiment.model import ServiceExperiment
 from chaosctl.support import masking, progress
@@ -90,12 +92,12 @@ def _opening_of(plan: Plan) -> tuple[TomlTable, ...]:
     pattern = plan.subject.pattern
     if not (pattern and pattern.challenge and pattern.challenge.opening in plan.workload.operations):
         return ()
-    write = plan.workload.probe_write(pattern.challenge.opening, Random(0))
+    write = plan.workload.part(Probing).probe_write(pattern.challenge.opening, Random(0))
     if write is None:
         return ()
     node = write.node or plan.subject.serving_nodes[0]
     time_ns = OPENING_WRITE_NS * plan.subject.timeouts.factor
-    return (script_entry(time_ns, node, write.f, plan.workload.script_value(write.f, write.value)),)
+    return (script_entry(time_ns, node, write.f, plan.workload.part(Scripts).script_value(write.f, write.value)),)
 
 
 def _load_original(name: str, overrides: Sequence[str], *, on_processes: bool) -> _Original:

@@ -61,7 +61,7 @@ def run_with_control(
         raise RunError(f"workload.scenario passes at first, but keeps failing later, even without faults. {advice}")
     notify(f"{operations} is rejected even without faults: repeating the run with that allowed.")
     fresh_plan = plan.again()
-    fresh_plan.workload.exhaustible |= refused
+    fresh_plan.workload.operation_types = fresh_plan.workload.operation_types.changed(refused, is_exhaustible=True)
     return run_on_processes(fresh_plan, results_folder, watch)
 
 

@@ -25,6 +25,7 @@ from chaosctl.recording.event_types.runner import OutageSymptom, UnavailableOper
 from chaosctl.recording.records import NO_REPLY_ERRORS, Operation
 from chaosctl.runner.follower_inference import FollowerInference
 from chaosctl.runner.routes import MustServe, Route, RouteState, states_by_node
+from chaosctl.runner.workloads.parts.probing import Probing
 from chaosctl.runner.workloads.workload import Invocation, Key, Workload
 
 MIN_RESPONSES = 2
@@ -75,7 +76,7 @@ class Health:
         self.excused_nodes: set[str] = set()
         """Set from outside: nodes whose errors have failed a check. They need not serve until the next fault."""
         self._workload = workload
-        self._exhaustible = set(workload.exhaustible)
+        self._exhaustible = workload.operation_types.exhaustible
         self._serving = serving
         self._is_removed = is_removed
         self._is_damaged = is_damaged
@@ -98,9 +99,9 @@ class Health:
 
     def saw_data_loss(self) -> None:
         """Note that the system may rightly have lost a release, so that its lock stays held for ever."""
-        self._exhaustible |= self._workload.exclusive
+        self._exhaustible |= self._workload.operation_types.exclusive
         for route, successes in self._successes.items():
-            if route.kind in self._workload.exclusive:
+            if self._workload.operation_types[route.kind].is_exclusive:
                 successes.has_succeeded = False
 
     def saw_outcome(self, invocation: Invocation, node: str, sent_ns: int, outcome: Operation) -> None:
@@ -109,7 +110,7 @@ class Health:
         If a node cannot serve an operation, the client may move it to another node. This method is then called once for
         each node that the operation visits.
         """
-        kind = self._workload.kind_of(invocation)
+        kind = self._workload.part(Probing).kind_of(invocation)
         route = Route(node, kind)
         state = self.routes[route]
         if outcome.is_unclear:
@@ -118,7 +119,7 @@ class Health:
             self._unclear_routes.discard(route)
         state.has_served |= outcome.is_result
         state.is_used_by_workload |= not outcome.final
-        self._keys.saw_outcome(route, self._workload.keys_of(invocation), outcome)
+        self._keys.saw_outcome(route, self._workload.part(Probing).keys_of(invocation), outcome)
         if self.last_fault_ns is None:
             self._followers.saw_outcome_before_faults(route, outcome)
         elif sent_ns < self.last_fault_ns:
@@ -157,7 +158,7 @@ class Health:
 
     def is_failing(self, invocation: Invocation, node: str) -> bool:
         """Return whether this node failed the last operation of this kind, and has yet to recover."""
-        route = Route(invocation.node or node, self._workload.kind_of(invocation))
+        route = Route(invocation.node or node, self._workload.part(Probing).kind_of(invocation))
         return route in self.unproven_routes() and self.routes[route].unanswered is not None
 
     def serving_nodes(self) -> list[str]:
@@ -233,7 +234,7 @@ class Health:
 
     def _could_be_healthy(self, state: RouteState, outcome: Operation) -> bool:
         """Return whether a healthy node could fail like this: a lock is held, or the node was always a follower."""
-        if outcome.refused and outcome.f in self._workload.exclusive:
+        if outcome.refused and self._workload.operation_types[outcome.f].is_exclusive:
             return True
         # A node that did not reply is no follower. And a subject that declares who serves is held to that declaration.
         has_always_failed = state.failed_before_faults and not state.has_served

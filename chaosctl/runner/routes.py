@@ -17,7 +17,7 @@ from chaosctl.recording.records import NO_REPLY_ERRORS, Operation
 
 
 class Route(NamedTuple):
-    """One kind of operation (`Workload.kind_of`) through one node."""
+    """One kind of operation (`Probing.kind_of`) through one node."""
 
     node: str
     kind: str

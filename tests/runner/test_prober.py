@@ -10,12 +10,18 @@ from chaosctl.recording.records import Operation
 from chaosctl.runner.health import Health
 from chaosctl.runner.prober import Prober
 from chaosctl.runner.routes import MustServe
+from chaosctl.runner.workloads.operation_types import OperationTypes
 from chaosctl.runner.workloads.workload import Invocation
+
+
+def workload_with(**probing_methods):
+    probing = Mock(kind_of=lambda call: call.f, **probing_methods)
+    return Mock(part=lambda _kind: probing, operation_types=OperationTypes(), operations=())
 
 
 @pytest.mark.parametrize("stuck", [[], ["2"]])
 def test_only_a_key_without_any_answer_is_unserved(stuck):
-    workload = Mock(kind_of=lambda call: call.f, keys_of=lambda call: [call.value], exhaustible=(), operations=())
+    workload = workload_with(keys_of=lambda call: [call.value])
     health = Health(workload, MustServe.EVERY_NODE, is_removed=lambda _node: False)
     now_ns = 0
 
@@ -39,7 +45,7 @@ def test_only_a_key_without_any_answer_is_unserved(stuck):
 @pytest.mark.rows(quick=2)
 @pytest.mark.parametrize(("first_round_with_write", "unserved"), [(0, ["write"]), (5, ["write"]), (1000, [])])
 def test_an_old_failure_counts_only_if_a_probe_repeats_it(first_round_with_write, unserved):
-    workload = Mock(kind_of=lambda call: call.f, keys_of=lambda _call: [], exhaustible=(), operations=())
+    workload = workload_with(keys_of=lambda _call: [])
     workload.next = lambda *_: Invocation("write" if len(rounds) >= first_round_with_write else "read", 1)
     health = Health(workload, MustServe.EVERY_NODE, is_removed=lambda _node: False)
     rounds = []
@@ -59,8 +65,8 @@ def test_an_old_failure_counts_only_if_a_probe_repeats_it(first_round_with_write
 
 @pytest.mark.parametrize(("leader", "unserved"), [("n2", []), (None, ["n1", "n2"])])
 def test_a_key_that_a_follower_rejects_is_tried_at_the_other_nodes(leader, unserved):
-    workload = Mock(kind_of=lambda call: call.f, keys_of=lambda call: [call.value], probe_key=Invocation)
-    workload.configure_mock(nodes=["n1", "n2"], exhaustible=(), operations=())
+    workload = workload_with(keys_of=lambda call: [call.value], probe_key=Invocation)
+    workload.configure_mock(nodes=["n1", "n2"])
     health = Health(workload, MustServe.EVERY_NODE_OR_LEADER, is_removed=lambda _node: False)
     rounds = []
 
@@ -80,13 +86,7 @@ def test_a_key_that_a_follower_rejects_is_tried_at_the_other_nodes(leader, unser
 
 @pytest.mark.parametrize("stuck", [set(), {2}, set(range(400))], ids=["none", "one", "all"])
 def test_keys_that_recover_do_not_prolong_the_wait_and_unprobed_ones_do_not_count(stuck):
-    workload = Mock(
-        kind_of=lambda call: call.f,
-        keys_of=lambda call: [call.value],
-        probe_key=Invocation,
-        exhaustible=(),
-        operations=(),
-    )
+    workload = workload_with(keys_of=lambda call: [call.value], probe_key=Invocation)
     health = Health(workload, MustServe.EVERY_NODE, is_removed=lambda _node: False)
     rounds, probed = [], set()
 

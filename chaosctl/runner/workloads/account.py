@@ -20,12 +20,20 @@ from typing import Any, ClassVar
 from chaosctl.node.facts import Facts
 from chaosctl.node.pattern import Amount
 from chaosctl.recording.semantics import Semantics
-from chaosctl.runner.workloads.workload import (
+from chaosctl.runner.workloads.operation_types import (
     BUSINESS_REJECTION,
+    READ,
+    WRITE,
+    OperationType,
+    OperationTypes,
+)
+from chaosctl.runner.workloads.parts.probing import Probing
+from chaosctl.runner.workloads.parts.scripts import Scripts
+from chaosctl.runner.workloads.workload import (
     Body,
     Invocation,
     Outcome,
-    Refusals,
+    Part,
     Share,
     Workload,
     WorkloadOptions,
@@ -34,9 +42,6 @@ from chaosctl.runner.workloads.workload import (
 
 MAX_AMOUNT = 20
 """The highest amount of a deposit or a withdrawal. The lowest is 1."""
-
-READS = frozenset({"balance", "read_ledger"})
-"""The operations that take no amount and change nothing."""
 
 
 class AccountOptions(WorkloadOptions, frozen=True):
@@ -75,11 +80,13 @@ class Account(Workload):
 
     Options = AccountOptions
     options: AccountOptions
-    operations = ("deposit", "withdraw", "balance", "read_ledger")
+    operation_types = OperationTypes(
+        deposit=WRITE,
+        withdraw=OperationType(refusals=BUSINESS_REJECTION, is_exhaustible=True),
+        balance=READ,
+        read_ledger=READ,
+    )
     semantics = Semantics.with_usual_names("account", is_keyed=False)
-    refusals: ClassVar[Refusals] = {"withdraw": BUSINESS_REJECTION}
-    exhaustible = frozenset({"withdraw"})
-    read_only = READS
 
     def __post_init__(self) -> None:
         self._next_number = count(1)
@@ -90,38 +97,11 @@ class Account(Workload):
         if roll < self.options.reads:
             return Invocation("balance")
         f = "deposit" if roll < self.options.reads + self.options.deposits else "withdraw"
-        return self._new_entry(f, amount=random.randint(1, MAX_AMOUNT))
-
-    def write_shares(self) -> dict[str, float]:
-        shares = self.options.shares()
-        return {f: shares[f] for f in ("deposit", "withdraw")}
-
-    def probe_write(self, f: str, random: Random) -> Invocation | None:
-        """Return an entry of the lowest amount, which changes the balance least."""
-        return self._new_entry(f, amount=1)
-
-    def small_script(self) -> list[Invocation]:
-        """Return two withdrawals, a read and a deposit. Each withdrawal takes the whole opening balance, if known."""
-        amount = self.options.balance or MAX_AMOUNT
-        first, second = (Invocation("withdraw", {"number": number, "amount": amount}) for number in (1, 2))
-        return self.spread(first, second, Invocation("balance"), Invocation("deposit", {"number": 3, "amount": 1}))
-
-    def scripted(self, f: str, value: Any) -> Invocation:
-        """Accept an amount for a deposit or withdrawal, and no value otherwise."""
-        if f in READS:
-            if value is not None:
-                raise ValueError(f"a {f} takes no value")
-            return Invocation(f)
-        if not isinstance(value, int) or value < 1:
-            raise ValueError(f"a {f} takes an amount, from 1")
-        return self._new_entry(f, amount=value)
-
-    def script_value(self, f: str, value: Any) -> Any:
-        return None if f in READS else value["amount"]
+        return self.new_entry(f, amount=random.randint(1, MAX_AMOUNT))
 
     def request(self, invocation: Invocation) -> Body:
         """Send deposits and withdrawals as `book`, with a signed amount."""
-        if invocation.f in READS:
+        if invocation.f in self.read_only:
             return {"type": invocation.f}
         sign = 1 if invocation.f == "deposit" else -1
         return {"type": "book", "number": invocation.value["number"], "amount": sign * invocation.value["amount"]}
@@ -138,5 +118,47 @@ class Account(Workload):
     def final(self) -> list[Invocation]:
         return [Invocation("read_ledger", node=node, final=True) for node in self.nodes]
 
-    def _new_entry(self, f: str, amount: int) -> Invocation:
+    def new_entry(self, f: str, amount: int) -> Invocation:
         return Invocation(f, {"number": next(self._next_number), "amount": amount})
+
+    def parts(self) -> list[type[Part]]:
+        return [AccountScripts, AccountProbing]
+
+
+class AccountScripts(Scripts):
+    """A script gives only amounts, and its entries are numbered as those of the load are."""
+
+    workload: Account
+
+    def small_script(self) -> list[Invocation]:
+        """Return two withdrawals, a read and a deposit. Each withdrawal takes the whole opening balance, if known."""
+        amount = self.workload.options.balance or MAX_AMOUNT
+        first, second = (Invocation("withdraw", {"number": number, "amount": amount}) for number in (1, 2))
+        return self.spread(first, second, Invocation("balance"), Invocation("deposit", {"number": 3, "amount": 1}))
+
+    def scripted(self, f: str, value: Any) -> Invocation:
+        """Accept an amount for a deposit or withdrawal, and no value otherwise."""
+        if f in self.workload.read_only:
+            if value is not None:
+                raise ValueError(f"a {f} takes no value")
+            return Invocation(f)
+        if not isinstance(value, int) or value < 1:
+            raise ValueError(f"a {f} takes an amount, from 1")
+        return self.workload.new_entry(f, amount=value)
+
+    def script_value(self, f: str, value: Any) -> Any:
+        return None if f in self.workload.read_only else value["amount"]
+
+
+class AccountProbing(Probing):
+    """Probes are entries of the lowest amount."""
+
+    workload: Account
+
+    def write_shares(self) -> dict[str, float]:
+        shares = self.workload.options.shares()
+        return {f: shares[f] for f in ("deposit", "withdraw")}
+
+    def probe_write(self, f: str, random: Random) -> Invocation | None:
+        """Return an entry of the lowest amount, which changes the balance least."""
+        return self.workload.new_entry(f, amount=1)

@@ -25,13 +25,20 @@ import msgspec
 from chaosctl.node.facts import Facts
 from chaosctl.node.pattern import MAX_COUNT, Amount
 from chaosctl.recording.semantics import Semantics
-from chaosctl.runner.workloads.workload import (
+from chaosctl.runner.workloads.operation_types import (
     BUSINESS_REJECTION,
+    READ,
+    OperationType,
+    OperationTypes,
+)
+from chaosctl.runner.workloads.parts.probing import Probing
+from chaosctl.runner.workloads.parts.scripts import Scripts
+from chaosctl.runner.workloads.workload import (
     Body,
     Count,
     Invocation,
     Outcome,
-    Refusals,
+    Part,
     Share,
     Workload,
     WorkloadOptions,
@@ -57,8 +64,6 @@ AUDITED_ROLES = ("participant", "resource-manager")
 class AuditedWorkload(Workload):
     """Base class with the audits. A subclass adds one kind of transaction, whose result is its value."""
 
-    read_only = frozenset({"audit"})
-
     @property
     def holders(self) -> tuple[str, ...]:
         """The nodes that have one of the `AUDITED_ROLES`."""
@@ -73,15 +78,6 @@ class AuditedWorkload(Workload):
         holders = self.holders
         return Invocation("audit", node=random.choice(holders) if holders else None)
 
-    def with_audits(self, *transactions: Invocation) -> list[Invocation]:
-        """Return a `small_script`: the first two transactions, then audits of up to three nodes, then the rest."""
-        audits = (Invocation("audit", node=node) for node in self.audited_nodes[:3])
-        return self.spread(*transactions[:2], *audits, *transactions[2:])
-
-    def objects_written(self, invocation: Invocation) -> list[Any]:
-        """Return the accounts that a transaction names, such as ["a0", "a1"]. An audit has no value, and names none."""
-        return [name for field, name in (invocation.value or {}).items() if field not in ("amount", "price")]
-
     def outcome(self, invocation: Invocation, reply: Body) -> Outcome:
         if invocation.f != "audit":
             return Outcome("ok", invocation.value)
@@ -89,6 +85,24 @@ class AuditedWorkload(Workload):
 
     def final(self) -> list[Invocation]:
         return [Invocation("audit", node=node, final=True) for node in self.audited_nodes]
+
+    def parts(self) -> list[type[Part]]:
+        return [AuditedScripts]
+
+
+class AuditedScripts(Scripts):
+    """Transactions conflict if they name the same account, and audits show the damage."""
+
+    workload: AuditedWorkload
+
+    def with_audits(self, *transactions: Invocation) -> list[Invocation]:
+        """Return a `small_script`: the first two transactions, then audits of up to three nodes, then the rest."""
+        audits = (Invocation("audit", node=node) for node in self.workload.audited_nodes[:3])
+        return self.spread(*transactions[:2], *audits, *transactions[2:])
+
+    def objects_written(self, invocation: Invocation) -> list[Any]:
+        """Return the accounts that a transaction names, such as ["a0", "a1"]. An audit has no value, and names none."""
+        return [name for field, name in (invocation.value or {}).items() if field not in ("amount", "price")]
 
 
 class BankOptions(WorkloadOptions, frozen=True):
@@ -129,35 +143,62 @@ class Bank(AuditedWorkload):
 
     Options = BankOptions
     options: BankOptions
-    operations = ("transfer", "audit")
+    operation_types = OperationTypes(transfer=OperationType(refusals=BUSINESS_REJECTION), audit=READ)
     semantics = Semantics.with_usual_names("bank", is_keyed=False)
-    refusals: ClassVar[Refusals] = {"transfer": BUSINESS_REJECTION}
     settle = 1.0
 
     def __post_init__(self) -> None:
         # The checks need the opening balances. Without the option `balance`, which a pattern may set,
         # clients must audit every node before the first transfer changes anything.
         has_known_balances = self.options.balance is not None
-        self._awaiting_first_audit = set() if has_known_balances else set(self.audited_nodes)
+        self.awaiting_first_audit = set() if has_known_balances else set(self.audited_nodes)
 
     def next(self, client: int, random: Random) -> Invocation | None:
-        if self._awaiting_first_audit:
-            return Invocation("audit", node=random.choice(sorted(self._awaiting_first_audit)))
+        if self.awaiting_first_audit:
+            return Invocation("audit", node=random.choice(sorted(self.awaiting_first_audit)))
         if random.random() < self.options.audits:
             return self.random_audit(random)
-        return self._random_transfer(random)
+        return self.random_transfer(random)
 
-    def write_shares(self) -> dict[str, float]:
-        return {"transfer": 1 - self.options.audits}
+    def request(self, invocation: Invocation) -> Body:
+        if invocation.f == "audit":
+            return {"type": "audit"}
+        message_type = "guaranteed_transfer" if "guarantor" in invocation.value else "transfer"
+        return {"type": message_type, **invocation.value}
 
-    def probe_write(self, f: str, random: Random) -> Invocation | None:
-        return None if self._awaiting_first_audit else self._random_transfer(random)
+    def outcome(self, invocation: Invocation, reply: Body) -> Outcome:
+        """Also note that an audited node has now shown its opening balances."""
+        outcome = super().outcome(invocation, reply)
+        if invocation.f == "audit" and invocation.node is not None:
+            self.awaiting_first_audit.discard(invocation.node)
+        return outcome
+
+    def random_transfer(self, random: Random) -> Invocation:
+        is_hot = random.random() < self.options.hotspot
+        numbers = HOT_ACCOUNTS if is_hot else range(self.options.accounts)
+        source, dest = random.sample(numbers, 2)
+        value = {"from": f"a{source}", "to": f"a{dest}", "amount": random.randint(1, MAX_AMOUNT)}
+
+        possible_guarantors = [number for number in range(self.options.accounts) if number not in (source, dest)]
+        # Test the option before drawing, so that a run without guarantors uses no random number here.
+        if possible_guarantors and self.options.guaranteed and random.random() < self.options.guaranteed:
+            value["guarantor"] = f"a{random.choice(possible_guarantors)}"
+        return Invocation("transfer", value)
+
+    def parts(self) -> list[type[Part]]:
+        return [BankScripts, BankProbing, *super().parts()]
+
+
+class BankScripts(AuditedScripts):
+    """A script lists whole transfers, and audits."""
+
+    workload: Bank
 
     def small_script(self) -> list[Invocation]:
         """Return two transfers that together would overdraw a0, one in the other direction, and audits."""
-        first, second = _rival_amounts(self.options.balance or USUAL_BALANCE)
+        first, second = _rival_amounts(self.workload.options.balance or USUAL_BALANCE)
         back = {"from": "a1", "to": "a0", "amount": 1}
-        if self.options.guaranteed and self.options.accounts > 2:
+        if self.workload.options.guaranteed and self.workload.options.accounts > 2:
             back["guarantor"] = "a2"
         return self.with_audits(
             Invocation("transfer", {"from": "a0", "to": "a1", "amount": first}),
@@ -174,30 +215,17 @@ class Bank(AuditedWorkload):
             raise ValueError("an audit takes no value")
         return Invocation(f, value)
 
-    def request(self, invocation: Invocation) -> Body:
-        if invocation.f == "audit":
-            return {"type": "audit"}
-        message_type = "guaranteed_transfer" if "guarantor" in invocation.value else "transfer"
-        return {"type": message_type, **invocation.value}
 
-    def outcome(self, invocation: Invocation, reply: Body) -> Outcome:
-        """Also note that an audited node has now shown its opening balances."""
-        outcome = super().outcome(invocation, reply)
-        if invocation.f == "audit" and invocation.node is not None:
-            self._awaiting_first_audit.discard(invocation.node)
-        return outcome
+class BankProbing(Probing):
+    """Probes are transfers as in the load, once the opening balances are known."""
 
-    def _random_transfer(self, random: Random) -> Invocation:
-        is_hot = random.random() < self.options.hotspot
-        numbers = HOT_ACCOUNTS if is_hot else range(self.options.accounts)
-        source, dest = random.sample(numbers, 2)
-        value = {"from": f"a{source}", "to": f"a{dest}", "amount": random.randint(1, MAX_AMOUNT)}
+    workload: Bank
 
-        possible_guarantors = [number for number in range(self.options.accounts) if number not in (source, dest)]
-        # Test the option before drawing, so that a run without guarantors uses no random number here.
-        if possible_guarantors and self.options.guaranteed and random.random() < self.options.guaranteed:
-            value["guarantor"] = f"a{random.choice(possible_guarantors)}"
-        return Invocation("transfer", value)
+    def write_shares(self) -> dict[str, float]:
+        return {"transfer": 1 - self.workload.options.audits}
+
+    def probe_write(self, f: str, random: Random) -> Invocation | None:
+        return None if self.workload.awaiting_first_audit else self.workload.random_transfer(random)
 
 
 class OrderOptions(WorkloadOptions, frozen=True):
@@ -229,28 +257,36 @@ class OrderWorkload(AuditedWorkload):
 
     Options = OrderOptions
     options: OrderOptions
-    operations = ("buy", "audit")
+    operation_types = OperationTypes(
+        # Once stock or money is used up, a healthy system rejects every order.
+        buy=OperationType(refusals=BUSINESS_REJECTION, is_exhaustible=True),
+        audit=READ,
+    )
     semantics = Semantics.with_usual_names("order", is_keyed=False)
-    refusals: ClassVar[Refusals] = {"buy": BUSINESS_REJECTION}
-    exhaustible = frozenset({"buy"})  # Once stock or money is used up, a healthy system refuses every order.
 
     def next(self, client: int, random: Random) -> Invocation | None:
         if random.random() < self.options.audits:
             return self.random_audit(random)
-        return self._random_order(random)
+        return self.random_order(random)
 
-    def write_shares(self) -> dict[str, float]:
-        return {"buy": 1 - self.options.audits}
-
-    def probe_write(self, f: str, random: Random) -> Invocation | None:
-        return self._random_order(random)
-
-    def _random_order(self, random: Random) -> Invocation:
+    def random_order(self, random: Random) -> Invocation:
         is_hot = random.random() < self.options.hotspot
         item = 0 if is_hot else random.randrange(self.options.items)
         customer = random.randrange(self.options.customers)
         price = random.randint(1, MAX_AMOUNT)
         return Invocation("buy", {"customer": f"c{customer}", "item": f"i{item}", "price": price})
+
+    def request(self, invocation: Invocation) -> Body:
+        if invocation.f == "audit":
+            return {"type": "audit"}
+        return {"type": "order", **invocation.value}
+
+    def parts(self) -> list[type[Part]]:
+        return [OrderScripts, OrderProbing, *super().parts()]
+
+
+class OrderScripts(AuditedScripts):
+    """A script lists whole orders, and audits."""
 
     def small_script(self) -> list[Invocation]:
         """Return two orders of one item that together would overdraw their customer, and audits."""
@@ -266,10 +302,17 @@ class OrderWorkload(AuditedWorkload):
             raise ValueError("an audit takes no value")
         return Invocation(f, value)
 
-    def request(self, invocation: Invocation) -> Body:
-        if invocation.f == "audit":
-            return {"type": "audit"}
-        return {"type": "order", **invocation.value}
+
+class OrderProbing(Probing):
+    """Probes are orders as in the load."""
+
+    workload: OrderWorkload
+
+    def write_shares(self) -> dict[str, float]:
+        return {"buy": 1 - self.workload.options.audits}
+
+    def probe_write(self, f: str, random: Random) -> Invocation | None:
+        return self.workload.random_order(random)
 
 
 def _has_names_and_number(value: dict[str, Any], number_field: str) -> bool:

@@ -26,7 +26,13 @@ from typing import Any, ClassVar
 
 from chaosctl.node.pattern import Duration
 from chaosctl.recording.semantics import Semantics
-from chaosctl.runner.workloads.workload import Body, Invocation, Outcome, Workload, WorkloadOptions, require_int
+from chaosctl.runner.workloads.operation_types import (
+    READ,
+    WRITE,
+    OperationTypes,
+)
+from chaosctl.runner.workloads.parts.scripts import Scripts
+from chaosctl.runner.workloads.workload import Body, Invocation, Outcome, Part, Workload, WorkloadOptions, require_int
 
 
 class FinalReadOptions(WorkloadOptions, frozen=True):
@@ -48,6 +54,9 @@ class ConsensusOptions(FinalReadOptions, frozen=True):
     then shows whether the chosen value survives.
     """
 
+    def start_s(self) -> float:
+        return self.start
+
 
 class Consensus(Workload):
     """Clients `propose` different values and learn which one is chosen. At the end, they query every learner.
@@ -61,34 +70,15 @@ class Consensus(Workload):
 
     Options = ConsensusOptions
     options: ConsensusOptions
-    operations = ("propose", "learn")
+    operation_types = OperationTypes(propose=WRITE, learn=READ)
     semantics = Semantics.with_usual_names("consensus", is_keyed=False)
-    read_only = frozenset({"learn"})
-    verified_operations = 2  # A proposal is a read too, because it returns the chosen value.
 
     def __post_init__(self) -> None:
-        self._learners = self.placement.get("learner", self.nodes)
+        self.learners = self.placement.get("learner", self.nodes)
         self._next_value = count(1)
-
-    def start_s(self) -> float:
-        return self.options.start
 
     def next(self, client: int, random: Random) -> Invocation | None:
         return Invocation("propose", next(self._next_value))
-
-    def small_script(self) -> list[Invocation]:
-        """Return five competing proposals, and a `learn` for each of two learners.
-
-        With this many proposals, a node can receive a second proposal after a crash.
-        """
-        proposals = self.spread(*(Invocation("propose", value) for value in (1, 2, 3, 4, 5)))
-        return proposals + [Invocation("learn", node=node) for node in self._learners[:2]]
-
-    def scripted(self, f: str, value: Any) -> Invocation:
-        is_valid = isinstance(value, int | str) if f == "propose" else value is None
-        if not is_valid:
-            raise ValueError("a propose takes a value, a learn takes none")
-        return Invocation(f, value)
 
     def request(self, invocation: Invocation) -> Body:
         if invocation.f == "learn":
@@ -102,24 +92,56 @@ class Consensus(Workload):
         return Outcome("ok", reply["value"])
 
     def final(self) -> list[Invocation]:
-        return [Invocation("learn", node=node, final=True) for node in self._learners]
+        return [Invocation("learn", node=node, final=True) for node in self.learners]
 
     def last_proposal(self) -> Invocation:
         """Return a new value for the first proposer, which runs its own ballots even if it is the distinguished one."""
         proposer = self.placement.get("proposer", self.nodes)[0]
         return Invocation("propose", next(self._next_value), node=proposer, final=True)
 
+    def parts(self) -> list[type[Part]]:
+        return [ConsensusScripts]
+
+
+class ConsensusScripts(Scripts):
+    """A script lists proposals with their values, and `learn`."""
+
+    workload: Consensus
+
+    verified_operations = 2  # A proposal is a read too, because it returns the chosen value.
+
+    def small_script(self) -> list[Invocation]:
+        """Return five competing proposals, and a `learn` for each of two learners.
+
+        With this many proposals, a node can receive a second proposal after a crash.
+        """
+        proposals = self.spread(*(Invocation("propose", value) for value in (1, 2, 3, 4, 5)))
+        return proposals + [Invocation("learn", node=node) for node in self.workload.learners[:2]]
+
+    def scripted(self, f: str, value: Any) -> Invocation:
+        is_valid = isinstance(value, int | str) if f == "propose" else value is None
+        if not is_valid:
+            raise ValueError("a propose takes a value, a learn takes none")
+        return Invocation(f, value)
+
 
 class Leadership(Workload):
     """Clients send `who-leads`. The response names a leader that a majority has confirmed after the request."""
 
-    operations = ("who-leads",)
+    operation_types = OperationTypes({"who-leads": READ})
     semantics = Semantics.with_usual_names("leadership", is_keyed=False)
-    read_only = frozenset({"who-leads"})
-    verified_operations = 0  # Nodes elect without being asked.
 
     def outcome(self, invocation: Invocation, reply: Body) -> Outcome:
         return Outcome("ok", {"leader": str(reply["leader"]), "term": require_int(reply["term"])})
+
+    def parts(self) -> list[type[Part]]:
+        return [LeadershipScripts]
+
+
+class LeadershipScripts(Scripts):
+    """The model checker needs no requests to find two leaders."""
+
+    verified_operations = 0  # Nodes elect without being asked.
 
 
 class NoOperations(Workload):
@@ -135,9 +157,8 @@ class NoOperations(Workload):
 class Suspects(Workload):
     """Clients query a failure detector for the nodes that it suspects."""
 
-    operations = ("suspects",)
+    operation_types = OperationTypes(suspects=READ)
     semantics = Semantics.with_usual_names("suspects", is_keyed=False)
-    read_only = frozenset({"suspects"})
 
     def outcome(self, invocation: Invocation, reply: Body) -> Outcome:
         return Outcome("ok", [str(node) for node in reply["suspected"]])
@@ -167,23 +188,14 @@ class Tasks(Workload):
     """
 
     Options = FinalReadOptions
-    operations = ("task", "audit")
+    operation_types = OperationTypes(task=WRITE, audit=READ)
     semantics = Semantics.with_usual_names("tasks", is_keyed=False)
-    read_only = frozenset({"audit"})
 
     def __post_init__(self) -> None:
         self._next_task = count(1)
 
     def next(self, client: int, random: Random) -> Invocation | None:
         return Invocation("task", next(self._next_task))
-
-    def scripted(self, f: str, value: Any) -> Invocation:
-        """Return a task by its number, or an audit, which takes no value."""
-        if f == "task" and not isinstance(value, int):
-            raise ValueError("a task takes its number")
-        if f == "audit" and value is not None:
-            raise ValueError("an audit takes no value")
-        return Invocation(f, value)
 
     def request(self, invocation: Invocation) -> Body:
         if invocation.f == "audit":
@@ -198,3 +210,18 @@ class Tasks(Workload):
 
     def final(self) -> list[Invocation]:
         return [Invocation("audit", node=node, final=True) for node in self.nodes]
+
+    def parts(self) -> list[type[Part]]:
+        return [TasksScripts]
+
+
+class TasksScripts(Scripts):
+    """A script names tasks by their numbers."""
+
+    def scripted(self, f: str, value: Any) -> Invocation:
+        """Return a task by its number, or an audit, which takes no value."""
+        if f == "task" and not isinstance(value, int):
+            raise ValueError("a task takes its number")
+        if f == "audit" and value is not None:
+            raise ValueError("an audit takes no value")
+        return Invocation(f, value)

@@ -26,12 +26,20 @@ from random import Random
 from typing import Any, ClassVar
 
 from chaosctl.recording.semantics import Semantics
+from chaosctl.runner.workloads.operation_types import (
+    READ,
+    WRITE,
+    OperationTypes,
+)
+from chaosctl.runner.workloads.parts.probing import Probing
+from chaosctl.runner.workloads.parts.scripts import Scripts
 from chaosctl.runner.workloads.workload import (
     Body,
     Count,
     Invocation,
     Key,
     Outcome,
+    Part,
     Workload,
     WorkloadOptions,
     require_int,
@@ -83,76 +91,43 @@ class KafkaWorkload(Workload):
 
     Options = KafkaOptions
     options: KafkaOptions
-    operations = ("send", "poll", "commit_offsets", "list_committed_offsets")
+    operation_types = OperationTypes(send=WRITE, poll=READ, commit_offsets=WRITE, list_committed_offsets=READ)
     semantics = Semantics.with_usual_names("log")
-    read_only = frozenset({"poll", "list_committed_offsets"})
     settle = 1.0
 
     def __post_init__(self) -> None:
-        self._next_message = count(1)
-        self._open_keys = [str(number) for number in range(self.options.keys)]  # The logs that still get messages.
+        self.next_message = count(1)
+        self.open_keys = [str(number) for number in range(self.options.keys)]  # The logs that still get messages.
         self._next_keys = map(str, count(self.options.keys))
         self._send_counts: Counter[str] = Counter()
 
         # These are shared by all clients.
         self._highest_known: Offsets = {}  # From sends and polls.
-        self._highest_polled: Offsets = {}
+        self.highest_polled: Offsets = {}
         self._highest_committed: Offsets = {}
 
         # The logs whose polled offset is above their committed one. To compute this for each operation would get slower
         # with every log that is replaced.
-        self._uncommitted_keys: set[str] = set()
+        self.uncommitted_keys: set[str] = set()
         # Numbers the logs in the order in which polls first returned them. A commit lists its logs in this order.
         self._poll_order: dict[str, int] = {}
-        self._is_committing = False  # Commits never overlap, because their order would then be unknown.
+        self.is_committing = False  # Commits never overlap, because their order would then be unknown.
 
         # By node and operation, how many final reads in a row have shown nothing new.
         self._fruitless_attempts: Counter[tuple[str | None, str]] = Counter()
 
     def next(self, client: int, random: Random) -> Invocation | None:
         if random.random() < SEND_SHARE:
-            return self._next_send(random.choice(self._open_keys))
+            return self.next_send(random.choice(self.open_keys))
         # Of the other operations, one in five is a commit and one in five lists the committed offsets. The rest are
         # polls. If a commit or a listing is not possible now, the client polls instead.
         match random.randrange(5):
-            case 0 if self._uncommitted_keys and not self._is_committing and self.options.commits:
-                return self._next_commit()
+            case 0 if self.uncommitted_keys and not self.is_committing and self.options.commits:
+                return self.next_commit()
             case 1 if self._highest_committed:
                 newest_keys = islice(reversed(self._highest_committed), self.options.keys)
                 return Invocation("list_committed_offsets", sorted(newest_keys))
         return self._next_poll(random)
-
-    def keys_of(self, invocation: Invocation) -> list[Key]:
-        """Return the key of a send. Polls need no probes by key, because the final reads poll every log anyway."""
-        return invocation.value[:1] if invocation.f == "send" else []
-
-    def probe_key(self, kind: str, key: Key) -> Invocation | None:
-        return Invocation("send", [key, next(self._next_message)]) if kind == "send" else None
-
-    def write_shares(self) -> dict[str, float]:
-        return {"send": SEND_SHARE, "commit_offsets": (1 - SEND_SHARE) / 5 if self.options.commits else 0}
-
-    def probe_write(self, f: str, random: Random) -> Invocation | None:
-        """Return an operation as in the load. A further message hides none, and a commit may repeat the last one."""
-        if f == "send":
-            return self._next_send(random.choice(self._open_keys))
-        if self._is_committing or not self._highest_polled:
-            return None
-        if not self._uncommitted_keys:
-            self._uncommitted_keys.add(next(reversed(self._highest_polled)))
-        return self._next_commit()
-
-    def small_script(self) -> list[Invocation]:
-        poll = Invocation("poll", {"0": 0})
-        return self.spread(Invocation("send", ["0", 1]), poll, Invocation("send", ["0", 2]), poll)
-
-    def objects_written(self, invocation: Invocation) -> list[Any]:
-        return invocation.value[:1] if invocation.f == "send" else []
-
-    def scripted(self, f: str, value: Any) -> Invocation:
-        if f == "send" and not (isinstance(value, list) and len(value) == 2):
-            raise ValueError('send takes a key and a message: ["1", 7]')
-        return Invocation(f, value)
 
     def request(self, invocation: Invocation) -> Body:
         match invocation.f:
@@ -181,7 +156,7 @@ class KafkaWorkload(Workload):
     def observe(self, invocation: Invocation, outcome: Outcome) -> Invocation | None:
         """Track the highest offsets, and continue a node's final reads."""
         if invocation.f == "commit_offsets":
-            self._is_committing = False
+            self.is_committing = False
         if outcome.type != "ok":
             return None
         match invocation.f:
@@ -191,7 +166,7 @@ class KafkaWorkload(Workload):
             case "poll":
                 highest = {key: max(offset for offset, _message in log) for key, log in outcome.value.items() if log}
                 _advance_offsets(self._highest_known, highest)
-                _advance_offsets(self._highest_polled, highest)
+                _advance_offsets(self.highest_polled, highest)
                 self._update_uncommitted(highest)
             case "commit_offsets":
                 _advance_offsets(self._highest_committed, invocation.value)
@@ -211,36 +186,36 @@ class KafkaWorkload(Workload):
 
     # The operations of the load.
 
-    def _next_send(self, key: str) -> Invocation:
+    def next_send(self, key: str) -> Invocation:
         """Return a send of a new message. If that fills the log, a new log takes its place."""
         self._send_counts[key] += 1
         if self._send_counts[key] == self.options.writes_per_key:
-            self._open_keys[self._open_keys.index(key)] = next(self._next_keys)
-        return Invocation("send", [key, next(self._next_message)])
+            self.open_keys[self.open_keys.index(key)] = next(self._next_keys)
+        return Invocation("send", [key, next(self.next_message)])
 
     def _next_poll(self, random: Random) -> Invocation:
         """Return a poll of all logs in use, from the first unread offset. One in four also rereads a few messages."""
         reread = random.choice((0, 0, 0, random.randint(1, MAX_REREAD_MESSAGES)))
-        first_unread = {key: self._highest_polled.get(key, NO_OFFSET) + 1 for key in self._open_keys}
+        first_unread = {key: self.highest_polled.get(key, NO_OFFSET) + 1 for key in self.open_keys}
         return Invocation("poll", {key: max(0, offset - reread) for key, offset in first_unread.items()})
 
-    def _next_commit(self) -> Invocation:
+    def next_commit(self) -> Invocation:
         """Return a commit of everything that was polled since the last one."""
-        self._is_committing = True
-        keys = sorted(self._uncommitted_keys, key=lambda key: self._poll_order[key])
-        return Invocation("commit_offsets", {key: self._highest_polled[key] for key in keys})
+        self.is_committing = True
+        keys = sorted(self.uncommitted_keys, key=lambda key: self._poll_order[key])
+        return Invocation("commit_offsets", {key: self.highest_polled[key] for key in keys})
 
     def _update_uncommitted(self, keys: Iterable[str]) -> None:
         """Note which of these logs have been polled beyond their committed offset."""
         for key in keys:
-            if key not in self._highest_polled:  # A script may commit a log that no client has polled.
+            if key not in self.highest_polled:  # A script may commit a log that no client has polled.
                 continue
             if key not in self._poll_order:
                 self._poll_order[key] = len(self._poll_order)
-            if self._highest_polled[key] > self._highest_committed.get(key, NO_OFFSET):
-                self._uncommitted_keys.add(key)
+            if self.highest_polled[key] > self._highest_committed.get(key, NO_OFFSET):
+                self.uncommitted_keys.add(key)
             else:
-                self._uncommitted_keys.discard(key)
+                self.uncommitted_keys.discard(key)
 
     # The final reads.
 
@@ -288,6 +263,49 @@ class KafkaWorkload(Workload):
 
     def _reset_attempts(self, read: Invocation) -> None:
         self._fruitless_attempts[read.node, read.f] = 0
+
+    def parts(self) -> list[type[Part]]:
+        return [KafkaScripts, KafkaProbing]
+
+
+class KafkaScripts(Scripts):
+    """A script gives values as the history shows them."""
+
+    def small_script(self) -> list[Invocation]:
+        poll = Invocation("poll", {"0": 0})
+        return self.spread(Invocation("send", ["0", 1]), poll, Invocation("send", ["0", 2]), poll)
+
+    def scripted(self, f: str, value: Any) -> Invocation:
+        if f == "send" and not (isinstance(value, list) and len(value) == 2):
+            raise ValueError('send takes a key and a message: ["1", 7]')
+        return Invocation(f, value)
+
+
+class KafkaProbing(Probing):
+    """Probes are sends and commits, which hide no earlier one."""
+
+    workload: KafkaWorkload
+
+    def keys_of(self, invocation: Invocation) -> list[Key]:
+        """Return the key of a send. Polls need no probes by key, because the final reads poll every log anyway."""
+        return invocation.value[:1] if invocation.f == "send" else []
+
+    def probe_key(self, kind: str, key: Key) -> Invocation | None:
+        return Invocation("send", [key, next(self.workload.next_message)]) if kind == "send" else None
+
+    def write_shares(self) -> dict[str, float]:
+        return {"send": SEND_SHARE, "commit_offsets": (1 - SEND_SHARE) / 5 if self.workload.options.commits else 0}
+
+    def probe_write(self, f: str, random: Random) -> Invocation | None:
+        """Return an operation as in the load. A further message hides none, and a commit may repeat the last one."""
+        workload = self.workload
+        if f == "send":
+            return workload.next_send(random.choice(workload.open_keys))
+        if workload.is_committing or not workload.highest_polled:
+            return None
+        if not workload.uncommitted_keys:
+            workload.uncommitted_keys.add(next(reversed(workload.highest_polled)))
+        return workload.next_commit()
 
 
 def _parse_log(log: Log | None) -> Log:

@@ -16,21 +16,21 @@ from collections import Counter, defaultdict, deque
 from collections.abc import MutableSequence
 from itertools import chain
 from random import Random
-from typing import Any, ClassVar
+from typing import Any
 
 from chaosctl.analysis.facts.data.locks import NOT_HOLDER_ERRORS
 from chaosctl.node.facts import Facts
 from chaosctl.node.pattern import Duration
 from chaosctl.recording.semantics import Semantics
-from chaosctl.runner.workloads.workload import (
+from chaosctl.runner.workloads.operation_types import (
     CONDITION_FAILED,
-    Body,
-    Invocation,
-    Outcome,
-    Refusals,
-    Workload,
-    WorkloadOptions,
+    OperationType,
+    OperationTypes,
 )
+from chaosctl.runner.workloads.parts.around_faults import AroundFaults
+from chaosctl.runner.workloads.parts.probing import Probing
+from chaosctl.runner.workloads.parts.scripts import Scripts
+from chaosctl.runner.workloads.workload import Body, Invocation, Outcome, Part, Workload, WorkloadOptions
 from chaosctl.support.units import NS_PER_MS
 
 MAX_UNANSWERED_OWNERS = 1_200
@@ -60,18 +60,18 @@ class LockWorkload(Workload):
 
     Options = LockOptions
     options: LockOptions
-    operations = ("acquire", "release")
+    operation_types = OperationTypes(
+        acquire=OperationType(refusals=CONDITION_FAILED, is_exclusive=True),
+        release=OperationType(refusals=CONDITION_FAILED, is_exclusive=True, is_held_back=True),
+    )
     semantics = Semantics.with_usual_names("lock", is_keyed=False)
-    refusals: ClassVar[Refusals] = dict.fromkeys(operations, CONDITION_FAILED)
-    exclusive = frozenset(operations)
-    held_back = frozenset({"release"})
 
     def __post_init__(self) -> None:
         self._acquire_counts: Counter[int] = Counter()
-        # An owner enters `_possible_holders` when an operation ends after which it may hold the lock, and leaves when
-        # we hand out its release. But no release takes it out of `_unanswered_owners`, as its acquire may yet arrive.
-        self._possible_holders: defaultdict[str, list[str]] = defaultdict(list)  # Owners, by the name of their client.
-        self._unanswered_owners: deque[str] = deque(maxlen=MAX_UNANSWERED_OWNERS)
+        # An owner enters `possible_holders` when an operation ends after which it may hold the lock, and leaves when
+        # we hand out its release. But no release takes it out of `unanswered_owners`, as its acquire may yet arrive.
+        self.possible_holders: defaultdict[str, list[str]] = defaultdict(list)  # Owners, by the name of their client.
+        self.unanswered_owners: deque[str] = deque(maxlen=MAX_UNANSWERED_OWNERS)
 
         self.may_abandon = False
         self.abandoned_owner: str | None = None
@@ -81,8 +81,8 @@ class LockWorkload(Workload):
         # An unanswered acquire would excuse an overrun until it is released after all faults have ended. So those
         # since the last such moment are released once more at the next one.
         self._delayed_owners: deque[str] = deque(maxlen=MAX_UNANSWERED_OWNERS)
-        self._owners_to_release_again: deque[str] = deque(maxlen=MAX_UNANSWERED_OWNERS)
-        self._follow_up_owner: str | None = None
+        self.owners_to_release_again: deque[str] = deque(maxlen=MAX_UNANSWERED_OWNERS)
+        self.follow_up_owner: str | None = None
 
     def next(self, client: int, random: Random) -> Invocation | None:
         """Return a release of what the client holds or may hold, or else an acquire.
@@ -91,35 +91,9 @@ class LockWorkload(Workload):
         held.
         """
         name = f"c{client + 1}"
-        if self._possible_holders[name] and self._may_release(self._possible_holders[name][0]):
-            return _release(self._possible_holders[name].pop(0))
+        if self.possible_holders[name] and self._may_release(self.possible_holders[name][0]):
+            return _release(self.possible_holders[name].pop(0))
         return self._acquire(client)
-
-    def race(self, count: int, random: Random) -> list[Invocation]:
-        """Return acquires to send at the same moment.
-
-        If the lock may be held, return releases instead, so that the next race finds the lock free.
-        """
-        if not self.is_holding and any(self._possible_holders.values()):
-            return self._release_all()
-        return super().race(count, random)
-
-    def read_back(self) -> list[Invocation]:
-        """Return releases, so that the lock is free again after a fault."""
-        releases = self._release_all()
-        if releases or self.may_abandon:  # With a lease, `follow_up` releases the unanswered acquires.
-            return releases
-        # No holder is known, but an unanswered acquire may have arrived after its own release.
-        return [_release(owner) for owner in reversed(self._unanswered_owners)]
-
-    def scripted(self, f: str, value: Any) -> Invocation:
-        """Return an operation of the owner that the step names."""
-        if not isinstance(value, str):
-            raise ValueError(f'{f} takes an owner, such as "c1-1"')
-        return Invocation(f, {"owner": value})
-
-    def script_value(self, f: str, value: Any) -> Any:
-        return value["owner"]
 
     def request(self, invocation: Invocation) -> Body:
         return {"type": invocation.f, **invocation.value}
@@ -135,20 +109,20 @@ class LockWorkload(Workload):
         """Note who may hold the lock. An acquire without an answer may have succeeded, and must be released too."""
         owner = invocation.value["owner"]
         client_name = _client_name(owner)
-        self._possible_holders[client_name] = [other for other in self._possible_holders[client_name] if other != owner]
+        self.possible_holders[client_name] = [other for other in self.possible_holders[client_name] if other != owner]
         if invocation.f == "acquire" and outcome.type == "info":
-            self._unanswered_owners.append(owner)
+            self.unanswered_owners.append(owner)
         if _may_hold_after(invocation, outcome):
-            self._possible_holders[client_name].append(owner)
-        if owner == self._follow_up_owner:
-            self._follow_up_owner = None
+            self.possible_holders[client_name].append(owner)
+        if owner == self.follow_up_owner:
+            self.follow_up_owner = None
         if self.may_abandon:
             self._track_lease(invocation, outcome)
 
     def final(self) -> list[Invocation]:
         """Release the lock for every possible holder, because the service may outlive the run."""
         self.stop_abandoning()
-        owners = chain.from_iterable(self._possible_holders.values())
+        owners = chain.from_iterable(self.possible_holders.values())
         return [Invocation("release", {"owner": owner}, final=True) for owner in owners]
 
     # Abandoning the lock.
@@ -157,41 +131,31 @@ class LockWorkload(Workload):
         """Let the holder never release the lock. Return whether there was a holder."""
         owner = self._holder
         # An owner that is no possible holder has its release in flight, or has abandoned the lock already.
-        if not (self.may_abandon and owner and owner in self._possible_holders[_client_name(owner)]):
+        if not (self.may_abandon and owner and owner in self.possible_holders[_client_name(owner)]):
             return False
-        self._possible_holders[_client_name(owner)].remove(owner)
+        self.possible_holders[_client_name(owner)].remove(owner)
         self.abandoned_owner = owner
         return True
 
     def stop_abandoning(self) -> None:
         """Let the abandoned lock be released after all, and abandon no other."""
         if owner := self.abandoned_owner:
-            self._possible_holders[_client_name(owner)].append(owner)
+            self.possible_holders[_client_name(owner)].append(owner)
         self.abandoned_owner = None
         self.may_abandon = False
 
     def probes_for_lock(self, count: int) -> list[Invocation]:
         """Return up to `count` operations: releases for the owners that may be in the way, and one acquire."""
         releases: list[Invocation] = []
-        for owners in (*self._possible_holders.values(), self._owners_to_release_again):
+        for owners in (*self.possible_holders.values(), self.owners_to_release_again):
             while owners and len(releases) < count - 1:
                 releases.append(_release(owners.pop()))
         return [*releases, self._acquire(0)]
 
     def release_unanswered_again(self) -> None:
         """Note that no fault can delay an earlier acquire any longer."""
-        self._owners_to_release_again += self._delayed_owners
+        self.owners_to_release_again += self._delayed_owners
         self._delayed_owners.clear()
-
-    def follow_up(self, invocation: Invocation, node: str) -> Invocation | None:
-        """Return a release that the load leaves out. Only one is in flight at a time, so that they add no overload."""
-        if self._follow_up_owner:
-            return None
-        waiting: list[MutableSequence[str]] = [self._owners_to_release_again]
-        if self.abandoned_owner:
-            waiting += self._possible_holders.values()
-        self._follow_up_owner = next((owners.pop() for owners in waiting if owners), None)
-        return _release(self._follow_up_owner) if self._follow_up_owner else None
 
     def _track_lease(self, invocation: Invocation, outcome: Outcome) -> None:
         owner = invocation.value["owner"]
@@ -207,12 +171,12 @@ class LockWorkload(Workload):
 
     def _may_release(self, owner: str) -> bool:
         # While the lock is abandoned, the load only acquires, because its refusals measure the overrun.
-        if self.is_holding or self.abandoned_owner:
+        if self.part(AroundFaults).is_holding or self.abandoned_owner:
             return False
         return not (owner == self._holder and self._is_fault_due())
 
     def _is_fault_due(self) -> bool:
-        outlook = self.canaries.outlook
+        outlook = self.part(AroundFaults).canaries.outlook
         if not self.may_abandon or outlook is None or self.active_fault_count:
             return False
         now_ns = outlook.now_ns()
@@ -224,11 +188,67 @@ class LockWorkload(Workload):
         self._acquire_counts[client] += 1
         return Invocation("acquire", {"owner": f"c{client + 1}-{self._acquire_counts[client]}"})
 
+    def parts(self) -> list[type[Part]]:
+        return [LockScripts, LockProbing, LockAroundFaults]
+
+
+class LockScripts(Scripts):
+    """A script names the owner of each operation."""
+
+    def scripted(self, f: str, value: Any) -> Invocation:
+        """Return an operation of the owner that the step names."""
+        if not isinstance(value, str):
+            raise ValueError(f'{f} takes an owner, such as "c1-1"')
+        return Invocation(f, {"owner": value})
+
+    def script_value(self, f: str, value: Any) -> Any:
+        return value["owner"]
+
+
+class LockProbing(Probing):
+    """With a lease, probes send the releases that the load leaves out."""
+
+    workload: LockWorkload
+
+    def follow_up(self, invocation: Invocation, node: str) -> Invocation | None:
+        """Return a release that the load leaves out. Only one is in flight at a time, so that they add no overload."""
+        workload = self.workload
+        if workload.follow_up_owner:
+            return None
+        waiting: list[MutableSequence[str]] = [workload.owners_to_release_again]
+        if workload.abandoned_owner:
+            waiting += workload.possible_holders.values()
+        workload.follow_up_owner = next((owners.pop() for owners in waiting if owners), None)
+        return _release(workload.follow_up_owner) if workload.follow_up_owner else None
+
+
+class LockAroundFaults(AroundFaults):
+    """The lock is free before a race, and again after a fault."""
+
+    workload: LockWorkload
+
+    def race(self, count: int, random: Random) -> list[Invocation]:
+        """Return acquires to send at the same moment.
+
+        If the lock may be held, return releases instead, so that the next race finds the lock free.
+        """
+        if not self.is_holding and any(self.workload.possible_holders.values()):
+            return self._release_all()
+        return super().race(count, random)
+
+    def read_back(self) -> list[Invocation]:
+        """Return releases, so that the lock is free again after a fault."""
+        releases = self._release_all()
+        if releases or self.workload.may_abandon:  # With a lease, `follow_up` releases the unanswered acquires.
+            return releases
+        # No holder is known, but an unanswered acquire may have arrived after its own release.
+        return [_release(owner) for owner in reversed(self.workload.unanswered_owners)]
+
     def _release_all(self) -> list[Invocation]:
-        owners = list(chain.from_iterable(self._possible_holders.values()))
+        owners = list(chain.from_iterable(self.workload.possible_holders.values()))
         # Forget the owners now, so that `next` does not send a second release while this one is under way. If a release
         # leaves the lock possibly held, `observe` adds its owner again.
-        self._possible_holders.clear()
+        self.workload.possible_holders.clear()
         return [_release(owner) for owner in owners]
 
 

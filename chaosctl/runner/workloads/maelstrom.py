@@ -20,12 +20,22 @@ from chaosctl.analysis.facts.data.values import hashable, hashable_set
 from chaosctl.recording.semantics import Semantics
 from chaosctl.runner.workloads import workload
 from chaosctl.runner.workloads.deletions import Deletions
+from chaosctl.runner.workloads.operation_types import (
+    READ,
+    WRITE,
+    OperationType,
+    OperationTypes,
+)
+from chaosctl.runner.workloads.parts.around_faults import AroundFaults
+from chaosctl.runner.workloads.parts.messaging import Messaging
+from chaosctl.runner.workloads.parts.probing import Probing
+from chaosctl.runner.workloads.parts.scripts import Scripts
 from chaosctl.runner.workloads.workload import (
     MAX_QUOTED_CHARS,
     Body,
     Invocation,
     Outcome,
-    Refusals,
+    Part,
     Share,
     Workload,
     WorkloadOptions,
@@ -43,9 +53,8 @@ FINDS_SEEDS = "finds_seeds"
 class EchoWorkload(Workload):
     """Clients send `echo` with a text, and the node returns the same text."""
 
-    operations = ("echo",)
+    operation_types = OperationTypes(echo=READ)
     semantics = Semantics.with_usual_names("echo", is_keyed=False)
-    read_only = frozenset({"echo"})
 
     def __post_init__(self) -> None:
         self._echo_count = 0
@@ -55,9 +64,6 @@ class EchoWorkload(Workload):
         self._echo_count += 1
         return Invocation("echo", f"Please echo {self._echo_count}")
 
-    def scripted(self, f: str, value: Any) -> Invocation:
-        return Invocation(f, value)
-
     def request(self, invocation: Invocation) -> Body:
         return {"type": "echo", "echo": invocation.value}
 
@@ -65,6 +71,16 @@ class EchoWorkload(Workload):
         if "echo" not in reply:
             raise ValueError("an echo_ok without `echo`")
         return Outcome("ok", reply["echo"])
+
+    def parts(self) -> list[type[Part]]:
+        return [EchoScripts]
+
+
+class EchoScripts(Scripts):
+    """A script may echo any value."""
+
+    def scripted(self, f: str, value: Any) -> Invocation:
+        return Invocation(f, value)
 
 
 class UniqueIdsWorkload(Workload):
@@ -117,8 +133,7 @@ class Commutative(Workload):
 
     Options: ClassVar[type[workload.WorkloadOptions]] = CommutativeOptions
     options: CommutativeOptions
-    operations: ClassVar[tuple[str, ...]] = ("read", "add")
-    read_only = frozenset({"read"})
+    operation_types = OperationTypes(read=READ, add=WRITE)
     settle = 10.0
     """Seconds without requests before the final reads. This is Maelstrom's default."""
 
@@ -138,31 +153,9 @@ class Commutative(Workload):
             return Invocation("read")
         return Invocation(self.update_operation, self.next_update(random))
 
-    def write_shares(self) -> dict[str, float]:
-        return {self.update_operation: 1 - self.options.reads}
-
-    def probe_write(self, f: str, random: Random) -> Invocation | None:
-        return Invocation(f, self.next_update(random))
-
-    def race(self, count: int, random: Random) -> list[Invocation]:
-        """Return updates to send at the same moment. Reads change nothing, so they cannot conflict."""
-        return [Invocation(self.update_operation, self.next_update(random)) for _ in range(count)]
-
     def next_update(self, random: Random) -> Any:
         """Return the argument of the next update."""
         return next(self._next_element)
-
-    def small_script(self) -> list[Invocation]:
-        read = Invocation("read")
-        return self.spread(Invocation(self.update_operation, 1), read, Invocation(self.update_operation, 2), read)
-
-    def scripted(self, f: str, value: Any) -> Invocation:
-        """Return a read, which takes no value, or an update by the value."""
-        if f == "read" and value is not None:
-            raise ValueError("a read takes no value")
-        if f != "read" and value is None:
-            raise ValueError(f"{f} takes the value to {'remove' if f == 'remove' else 'add'}")
-        return Invocation(f, value)
 
     def request(self, invocation: Invocation) -> Body:
         if invocation.f == "read":
@@ -180,12 +173,63 @@ class Commutative(Workload):
             raise ValueError(f"a read_ok whose `{self.read_field}` is {quoted}")
         return Outcome("ok", value)
 
-    def outcome_of_missing_key(self, invocation: Invocation) -> Outcome | None:
-        """Record a read of 0 or of no elements, so that a service which has forgotten everything fails its checks."""
-        return Outcome("ok", self.read_type()) if invocation.f == "read" else None
-
     def final(self) -> list[Invocation]:
         return [Invocation("read", node=node, final=True) for node in self.nodes]
+
+    def parts(self) -> list[type[Part]]:
+        return [CommutativeScripts, CommutativeProbing, CommutativeAroundFaults, CommutativeMessaging]
+
+
+class CommutativeScripts(Scripts):
+    """A script lists reads, and updates with their values."""
+
+    workload: Commutative
+
+    def small_script(self) -> list[Invocation]:
+        read = Invocation("read")
+        return self.spread(
+            Invocation(self.workload.update_operation, 1), read, Invocation(self.workload.update_operation, 2), read
+        )
+
+    def scripted(self, f: str, value: Any) -> Invocation:
+        """Return a read, which takes no value, or an update by the value."""
+        if f == "read" and value is not None:
+            raise ValueError("a read takes no value")
+        if f != "read" and value is None:
+            raise ValueError(f"{f} takes the value to {'remove' if f == 'remove' else 'add'}")
+        return Invocation(f, value)
+
+
+class CommutativeProbing(Probing):
+    """Probes are updates as in the load."""
+
+    workload: Commutative
+
+    def write_shares(self) -> dict[str, float]:
+        return {self.workload.update_operation: 1 - self.workload.options.reads}
+
+    def probe_write(self, f: str, random: Random) -> Invocation | None:
+        return Invocation(f, self.workload.next_update(random))
+
+
+class CommutativeAroundFaults(AroundFaults):
+    """A race has only updates."""
+
+    workload: Commutative
+
+    def race(self, count: int, random: Random) -> list[Invocation]:
+        """Return updates to send at the same moment. Reads change nothing, so they cannot conflict."""
+        return [Invocation(self.workload.update_operation, self.workload.next_update(random)) for _ in range(count)]
+
+
+class CommutativeMessaging(Messaging):
+    """A missing object reads as an empty one."""
+
+    workload: Commutative
+
+    def outcome_of_missing_key(self, invocation: Invocation) -> Outcome | None:
+        """Record a read of 0 or of no elements, so that a service which has forgotten everything fails its checks."""
+        return Outcome("ok", self.workload.read_type()) if invocation.f == "read" else None
 
 
 class GSet(Commutative):
@@ -193,8 +237,7 @@ class GSet(Commutative):
 
     Options = GSetOptions
     options: GSetOptions
-    operations = ("read", "add", "remove")
-    refusals: ClassVar[Refusals] = {"remove": ("key-does-not-exist",)}
+    operation_types = OperationTypes(read=READ, add=WRITE, remove=OperationType(refusals=("key-does-not-exist",)))
     semantics = Semantics.with_usual_names("set", is_keyed=False)
 
     def __post_init__(self) -> None:
@@ -203,7 +246,7 @@ class GSet(Commutative):
         """The elements that a service had before the first add. Clients skip them, and reads leave them out."""
         self._next_element = filterfalse(self.seeds.__contains__, count())
         removes = self.options.removes
-        self._deletions = Deletions(
+        self.deletions = Deletions(
             share_of_writes=removes / max(removes, 1 - self.options.reads) if removes else 0,
             new_key=self._next_element.__next__,
             write_of=partial(Invocation, "add"),
@@ -213,7 +256,7 @@ class GSet(Commutative):
     def next(self, client: int, random: Random) -> Invocation | None:
         if random.random() < self.options.reads:
             return Invocation("read")
-        return self._deletions.in_place_of_write(random) or Invocation("add", self.next_update(random))
+        return self.deletions.in_place_of_write(random) or Invocation("add", self.next_update(random))
 
     def read_of_seeds(self) -> Invocation:
         """Return a read whose elements become the `seeds`. It must precede the first add."""
@@ -227,32 +270,56 @@ class GSet(Commutative):
             return outcome
         return Outcome("ok", [element for element in outcome.value if hashable(element) not in self.seeds])
 
-    def write_shares(self) -> dict[str, float]:
-        return {"add": 1 - self.options.reads - self.options.removes, "remove": self.options.removes}
-
-    def probe_write(self, f: str, random: Random) -> Invocation | None:
-        return self._deletions.delete_or_supply(random) if f == "remove" else super().probe_write(f, random)
-
-    def last_writes(self, count: int, random: Random) -> list[Invocation]:
-        return [*self._deletions.before_crash(count, random), *super().last_writes(count, random)]
-
     def observe(self, invocation: Invocation, outcome: Outcome) -> Invocation | None:
         if invocation.f == "read" and outcome.type == "ok":
-            self._deletions.saw_present(outcome.value)
-        elif invocation.value in self._deletions:
-            self._deletions.saw_outcome(invocation.value, outcome)
+            self.deletions.saw_present(outcome.value)
+        elif invocation.value in self.deletions:
+            self.deletions.saw_outcome(invocation.value, outcome)
         return None
 
-    def saw_fault(self, *, is_start: bool) -> None:
-        super().saw_fault(is_start=is_start)
-        if self.is_over_http:
-            self._deletions.doubt_stock()
+    def parts(self) -> list[type[Part]]:
+        return [GSetScripts, GSetProbing, GSetAroundFaults, *super().parts()]
+
+
+class GSetScripts(CommutativeScripts):
+    """With `removes`, the model checker removes the element that it adds."""
+
+    workload: GSet
 
     def small_script(self) -> list[Invocation]:
-        if not self.options.removes:
+        if not self.workload.options.removes:
             return super().small_script()
         read = Invocation("read")
         return self.spread(Invocation("add", 1), read, Invocation("remove", 1), read)
+
+
+class GSetProbing(CommutativeProbing):
+    """A probe removes only an element that was added for that purpose."""
+
+    workload: GSet
+
+    def write_shares(self) -> dict[str, float]:
+        return {
+            "add": 1 - self.workload.options.reads - self.workload.options.removes,
+            "remove": self.workload.options.removes,
+        }
+
+    def probe_write(self, f: str, random: Random) -> Invocation | None:
+        return self.workload.deletions.delete_or_supply(random) if f == "remove" else super().probe_write(f, random)
+
+
+class GSetAroundFaults(CommutativeAroundFaults):
+    """Removes come just before a crash too, so that their loss can show."""
+
+    workload: GSet
+
+    def last_writes(self, count: int, random: Random) -> list[Invocation]:
+        return [*self.workload.deletions.before_crash(count, random), *super().last_writes(count, random)]
+
+    def saw_fault(self, *, is_start: bool) -> None:
+        super().saw_fault(is_start=is_start)
+        if self.workload.part(Messaging).is_over_http:
+            self.workload.deletions.doubt_stock()
 
 
 class Broadcast(Commutative):
@@ -263,14 +330,23 @@ class Broadcast(Commutative):
 
     Options = BroadcastOptions
     options: BroadcastOptions
-    operations = ("read", "broadcast")
+    operation_types = OperationTypes(read=READ, broadcast=WRITE)
     semantics = Semantics("set", {"read": "read", "broadcast": "add"}, is_keyed=False)
     update_operation = "broadcast"
     update_field = "message"
     read_field = "messages"
 
+    def parts(self) -> list[type[Part]]:
+        return [BroadcastMessaging, *super().parts()]
+
+
+class BroadcastMessaging(CommutativeMessaging):
+    """Each node learns its neighbours after each start."""
+
+    workload: Broadcast
+
     def greeting(self, node: str) -> Body:
-        return {"type": "topology", "topology": neighbours(self.options.topology, self.nodes)}
+        return {"type": "topology", "topology": neighbours(self.workload.options.topology, self.workload.nodes)}
 
 
 class GCounter(Commutative):
@@ -279,7 +355,8 @@ class GCounter(Commutative):
     semantics = Semantics.with_usual_names("counter", is_keyed=False)
     update_field = "delta"
     read_type = int
-    ambiguous = frozenset({"add"})  # A sum does not show which of the unanswered adds it includes.
+    # A sum does not show which of the indeterminate adds it includes.
+    operation_types = OperationTypes(read=READ, add=OperationType(is_ambiguous=True))
     min_delta: ClassVar[int] = 1  # Maelstrom also adds 0, which tests nothing, and which real services may reject.
     max_delta: ClassVar[int] = 4
 

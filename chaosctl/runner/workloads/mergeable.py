@@ -14,13 +14,21 @@ from random import Random
 from typing import Any, ClassVar
 
 from chaosctl.recording.semantics import Semantics
-from chaosctl.runner.workloads.workload import (
+from chaosctl.runner.workloads.operation_types import (
     CONDITION_FAILED,
+    READ,
+    WRITE,
+    OperationType,
+    OperationTypes,
+)
+from chaosctl.runner.workloads.parts.probing import Probing
+from chaosctl.runner.workloads.parts.scripts import Scripts
+from chaosctl.runner.workloads.workload import (
     Body,
     Count,
     Invocation,
     Outcome,
-    Refusals,
+    Part,
     Share,
     Workload,
     WorkloadOptions,
@@ -54,21 +62,6 @@ class Mergeable(Workload):
 
     Options = MergeableOptions
     options: MergeableOptions
-    operations: ClassVar[tuple[str, ...]]
-    key_field = 0
-    read_only = frozenset({"read"})
-
-    def scripted(self, f: str, value: Any) -> Invocation:
-        """Return a read of `value = KEY`, or an update of `[KEY, ELEMENT or AMOUNT]`."""
-        if f == "read" and isinstance(value, int | str):
-            return Invocation(f, [script_key(value), None])
-        if f != "read" and isinstance(value, list) and len(value) == 2:
-            return Invocation(f, [script_key(value[0]), value[1]])
-        expected_value = "a key" if f == "read" else "[key, element or amount]"
-        raise ValueError(f"a {f} takes {expected_value}")
-
-    def script_value(self, f: str, value: Any) -> Any:
-        return value[0] if f == "read" else value
 
     def request(self, invocation: Invocation) -> Body:
         key, value = invocation.value
@@ -87,6 +80,25 @@ class Mergeable(Workload):
         keys = range(self.options.keys)
         return [Invocation("read", [key, None], node=node, final=True) for node in self.nodes for key in keys]
 
+    def parts(self) -> list[type[Part]]:
+        return [MergeableScripts]
+
+
+class MergeableScripts(Scripts):
+    """A script names a key in each step."""
+
+    def scripted(self, f: str, value: Any) -> Invocation:
+        """Return a read of `value = KEY`, or an update of `[KEY, ELEMENT or AMOUNT]`."""
+        if f == "read" and isinstance(value, int | str):
+            return Invocation(f, [script_key(value), None])
+        if f != "read" and isinstance(value, list) and len(value) == 2:
+            return Invocation(f, [script_key(value[0]), value[1]])
+        expected_value = "a key" if f == "read" else "[key, element or amount]"
+        raise ValueError(f"a {f} takes {expected_value}")
+
+    def script_value(self, f: str, value: Any) -> Any:
+        return value[0] if f == "read" else value
+
 
 class SetWorkload(Mergeable):
     """Clients `add` each element once, `remove` elements that they have read, and `read` whole sets.
@@ -94,12 +106,11 @@ class SetWorkload(Mergeable):
     Values are `[key, element]`. A read returns `[key, [element, ...]]`.
     """
 
-    operations = ("read", "add", "remove")
+    operation_types = OperationTypes(read=READ, add=WRITE, remove=OperationType(refusals=CONDITION_FAILED))
     semantics = Semantics.with_usual_names("set")
-    refusals: ClassVar[Refusals] = {"remove": CONDITION_FAILED}
 
     def __post_init__(self) -> None:
-        self._next_element = count(1)
+        self.next_element = count(1)
         self._removable: dict[int | str, list[Any]] = {}  # By key: the latest read, without what was removed since.
 
     def next(self, client: int, random: Random) -> Invocation | None:
@@ -112,20 +123,7 @@ class SetWorkload(Mergeable):
         if roll < self.options.reads + REMOVE_SHARE and removable:
             element = removable.pop(random.randrange(len(removable)))
             return Invocation("remove", [key, element])
-        return Invocation("add", [key, next(self._next_element)])
-
-    def write_shares(self) -> dict[str, float]:
-        """Return the share of adds, which are at least half of the updates, because each removal needs one."""
-        updates = 1 - self.options.reads
-        return {"add": max(updates - REMOVE_SHARE, updates / 2)}
-
-    def probe_write(self, f: str, random: Random) -> Invocation | None:
-        return Invocation("add", [self.options.keys, next(self._next_element)])
-
-    def small_script(self) -> list[Invocation]:
-        read = Invocation("read", [0, None])
-        first, second = (Invocation("add", [0, element]) for element in (1, 2))
-        return self.spread(first, read, second, Invocation("remove", [0, 1]), read)
+        return Invocation("add", [key, next(self.next_element)])
 
     def outcome(self, invocation: Invocation, reply: Body) -> Outcome:
         """Also remember the elements of a read, which clients may remove from now on."""
@@ -135,13 +133,41 @@ class SetWorkload(Mergeable):
             self._removable[key] = list(reply["value"])
         return super().outcome(invocation, reply)
 
+    def parts(self) -> list[type[Part]]:
+        return [SetScripts, SetProbing, *super().parts()]
+
+
+class SetScripts(MergeableScripts):
+    """The model checker adds two elements to one set, and removes the first."""
+
+    def small_script(self) -> list[Invocation]:
+        read = Invocation("read", [0, None])
+        first, second = (Invocation("add", [0, element]) for element in (1, 2))
+        return self.spread(first, read, second, Invocation("remove", [0, 1]), read)
+
+
+class SetProbing(Probing):
+    """Probes add to a set that the load never uses."""
+
+    workload: SetWorkload
+
+    def write_shares(self) -> dict[str, float]:
+        """Return the share of adds, which are at least half of the updates, because each removal needs one."""
+        updates = 1 - self.workload.options.reads
+        return {"add": max(updates - REMOVE_SHARE, updates / 2)}
+
+    def probe_write(self, f: str, random: Random) -> Invocation | None:
+        return Invocation("add", [self.workload.options.keys, next(self.workload.next_element)])
+
 
 class CounterWorkload(Mergeable):
     """Clients `increment` counters up and down, and `read` them."""
 
-    operations = ("read", "increment")
+    operation_types = OperationTypes(
+        read=READ,
+        increment=OperationType(is_ambiguous=True),  # A sum does not show which indeterminate ones it includes.
+    )
     semantics = Semantics("counter", {"read": "read", "increment": "add"})
-    ambiguous = frozenset({"increment"})  # A sum does not show which of the unanswered increments it includes.
 
     def next(self, client: int, random: Random) -> Invocation | None:
         key = random.randrange(self.options.keys)
@@ -149,12 +175,25 @@ class CounterWorkload(Mergeable):
             return Invocation("read", [key, None])
         return Invocation("increment", [key, random.choice(INCREMENTS)])
 
-    def write_shares(self) -> dict[str, float]:
-        return {"increment": 1 - self.options.reads}
+    def parts(self) -> list[type[Part]]:
+        return [CounterScripts, CounterProbing, *super().parts()]
 
-    def probe_write(self, f: str, random: Random) -> Invocation | None:
-        return Invocation("increment", [self.options.keys, 1])
+
+class CounterScripts(MergeableScripts):
+    """The model checker adds two different amounts to one counter."""
 
     def small_script(self) -> list[Invocation]:
         read = Invocation("read", [0, None])
         return self.spread(Invocation("increment", [0, 1]), read, Invocation("increment", [0, 2]), read)
+
+
+class CounterProbing(Probing):
+    """Probes increment a counter that the load never uses."""
+
+    workload: CounterWorkload
+
+    def write_shares(self) -> dict[str, float]:
+        return {"increment": 1 - self.workload.options.reads}
+
+    def probe_write(self, f: str, random: Random) -> Invocation | None:
+        return Invocation("increment", [self.workload.options.keys, 1])

@@ -13,7 +13,15 @@ from random import Random
 from typing import Any
 
 from chaosctl.recording.semantics import Semantics
-from chaosctl.runner.workloads.workload import Body, Invocation, Outcome, Share, Workload, WorkloadOptions
+from chaosctl.runner.workloads.operation_types import (
+    WRITE,
+    OperationType,
+    OperationTypes,
+)
+from chaosctl.runner.workloads.parts.around_faults import AroundFaults
+from chaosctl.runner.workloads.parts.probing import Probing
+from chaosctl.runner.workloads.parts.scripts import Scripts
+from chaosctl.runner.workloads.workload import Body, Invocation, Outcome, Part, Share, Workload, WorkloadOptions
 
 MAX_EXTRA_DEQUEUES = 30
 """While messages may be left, clients start up to this many final dequeues in addition to one per node.
@@ -47,46 +55,26 @@ class QueueWorkload(Workload):
 
     Options = QueueOptions
     options: QueueOptions
-    operations = ("enqueue", "dequeue")
+    operation_types = OperationTypes(
+        enqueue=WRITE,
+        # Without a response, nobody knows which message it took. It is held back so that a fault finds a full queue.
+        dequeue=OperationType(is_ambiguous=True, is_held_back=True),
+    )
     semantics = Semantics.with_usual_names("queue", is_keyed=False)
-    ambiguous = frozenset({"dequeue"})  # Without an answer, nobody knows which message a dequeue took, if any.
-    held_back = frozenset({"dequeue"})  # The runner sets `is_holding` around a fault, so that the queue is filled.
 
     def __post_init__(self) -> None:
         self._next_message = count(1)
-        self._max_remaining = 0  # Messages sent, minus distinct messages received. The queue cannot hold more.
+        self.max_remaining = 0  # Messages sent, minus distinct messages received. The queue cannot hold more.
         self._delivery_counts: Counter[str] = Counter()
 
     def next(self, client: int, random: Random) -> Invocation | None:
-        if random.random() < self.options.dequeues and not self.is_holding:
+        if random.random() < self.options.dequeues and not self.part(AroundFaults).is_holding:
             return Invocation("dequeue")
-        return self._new_message()
+        return self.new_message()
 
-    def write_shares(self) -> dict[str, float]:
-        return self.options.shares()
-
-    def probe_write(self, f: str, random: Random) -> Invocation | None:
-        if f == "enqueue":
-            return self._new_message()
-        return None if self.is_holding else Invocation("dequeue")
-
-    def _new_message(self) -> Invocation:
-        self._max_remaining += 1
+    def new_message(self) -> Invocation:
+        self.max_remaining += 1
         return Invocation("enqueue", next(self._next_message))
-
-    def small_script(self) -> list[Invocation]:
-        dequeue = Invocation("dequeue")
-        return self.spread(Invocation("enqueue", 1), dequeue, Invocation("enqueue", 2), dequeue, dequeue)
-
-    def scripted(self, f: str, value: Any) -> Invocation:
-        """Return an enqueue of the value, or a dequeue, which takes none."""
-        if f == "dequeue" and value is not None:
-            raise ValueError("a dequeue takes no value")
-        if f == "enqueue" and value is None:
-            raise ValueError("an enqueue takes a message")
-        if f == "enqueue":
-            self._max_remaining += 1
-        return Invocation(f, value)
 
     def request(self, invocation: Invocation) -> Body:
         if invocation.f == "dequeue":
@@ -106,9 +94,9 @@ class QueueWorkload(Workload):
         self._delivery_counts[message] += 1
         deliveries = self._delivery_counts[message]
         if deliveries == 1:
-            self._max_remaining -= 1
+            self.max_remaining -= 1
 
-        invents_messages = self._max_remaining < 0
+        invents_messages = self.max_remaining < 0
         repeats_for_ever = deliveries >= MAX_DELIVERIES
         if invents_messages or repeats_for_ever:
             return None
@@ -116,6 +104,43 @@ class QueueWorkload(Workload):
 
     def final(self) -> list[Invocation]:
         """Return the dequeues that empty the queue, at least one through every node."""
-        extra_count = min(self._max_remaining, MAX_EXTRA_DEQUEUES)
+        extra_count = min(self.max_remaining, MAX_EXTRA_DEQUEUES)
         extra_nodes = [self.nodes[number % len(self.nodes)] for number in range(extra_count)]
         return [Invocation("dequeue", node=node, final=True) for node in (*extra_nodes, *self.nodes)]
+
+    def parts(self) -> list[type[Part]]:
+        return [QueueScripts, QueueProbing]
+
+
+class QueueScripts(Scripts):
+    """The final dequeues cover the messages of a script too."""
+
+    workload: QueueWorkload
+
+    def small_script(self) -> list[Invocation]:
+        dequeue = Invocation("dequeue")
+        return self.spread(Invocation("enqueue", 1), dequeue, Invocation("enqueue", 2), dequeue, dequeue)
+
+    def scripted(self, f: str, value: Any) -> Invocation:
+        """Return an enqueue of the value, or a dequeue, which takes none."""
+        if f == "dequeue" and value is not None:
+            raise ValueError("a dequeue takes no value")
+        if f == "enqueue" and value is None:
+            raise ValueError("an enqueue takes a message")
+        if f == "enqueue":
+            self.workload.max_remaining += 1
+        return Invocation(f, value)
+
+
+class QueueProbing(Probing):
+    """Probes are operations as in the load, so they take no message while the queue is kept full."""
+
+    workload: QueueWorkload
+
+    def write_shares(self) -> dict[str, float]:
+        return self.workload.options.shares()
+
+    def probe_write(self, f: str, random: Random) -> Invocation | None:
+        if f == "enqueue":
+            return self.workload.new_message()
+        return None if self.workload.part(AroundFaults).is_holding else Invocation("dequeue")

@@ -31,7 +31,7 @@ from dataclasses import dataclass, field
 from http import HTTPStatus
 from itertools import count, cycle, filterfalse, islice
 from random import Random
-from typing import Annotated, Any, ClassVar
+from typing import Annotated, Any
 
 import msgspec
 from msgspec.structs import replace
@@ -40,19 +40,20 @@ from chaosctl.node.facts import Facts
 from chaosctl.recording.record_fields import FieldReport
 from chaosctl.recording.record_versions import VERSION, Version, VersionedValue
 from chaosctl.recording.semantics import Semantics
+from chaosctl.runner.workloads.operation_types import (
+    CONDITION_FAILED,
+    READ,
+    OperationType,
+    OperationTypes,
+)
+from chaosctl.runner.workloads.parts.around_faults import AroundFaults
+from chaosctl.runner.workloads.parts.messaging import Messaging
+from chaosctl.runner.workloads.parts.probing import Probing
+from chaosctl.runner.workloads.parts.repeated_writes import RepeatedWrites
+from chaosctl.runner.workloads.parts.scripts import Scripts
 from chaosctl.runner.workloads.record_fields import ComparedFields, report_on_list
 from chaosctl.runner.workloads.record_versions import KnownVersions, is_conflict
-from chaosctl.runner.workloads.workload import (
-    CONDITION_FAILED,
-    Body,
-    Invocation,
-    Key,
-    Outcome,
-    Refusals,
-    Share,
-    Workload,
-    WorkloadOptions,
-)
+from chaosctl.runner.workloads.workload import Body, Invocation, Key, Outcome, Part, Share, Workload, WorkloadOptions
 
 OPERATIONS = ("create", "read", "update", "delete", "list")
 
@@ -164,51 +165,51 @@ class Records(Workload):
 
     Options = RecordsOptions
     options: RecordsOptions
-    operations = OPERATIONS
+    operation_types = OperationTypes(
+        create=OperationType(refusals=CONDITION_FAILED),
+        read=READ,
+        update=OperationType(refusals=CONDITION_FAILED),
+        delete=OperationType(refusals=CONDITION_FAILED),
+        list=READ,
+    )
     semantics = Semantics.with_usual_names("records")
-    read_only = frozenset({"read", "list"})
-    refusals: ClassVar[Refusals] = dict.fromkeys(WRITE_WEIGHTS, CONDITION_FAILED)
-    key_field = 0
 
     def __post_init__(self) -> None:
         self.seeds: set[Hashable] = set()
         """The values that the service listed before the first create. Clients skip them, so the checks ignore them."""
         self._values = filterfalse(self.seeds.__contains__, count(FIRST_VALUE))
-        self._weights = {f: weight for f, weight in WRITE_WEIGHTS.items() if f in self.options.sends}
-        self._records: list[_Record] = []  # The oldest first.
-        self._by_name: dict[Key, _Record] = {}
-        self._untouched: list[int] = []  # Records that are not among `_records`, so that no operation picks them.
-        self._unfinished: Counter[int] = Counter()  # By record: the attempts of writes that may still take effect.
-        self._unread: dict[int, None] = {}  # An ordered set: the records written since the last `read_back`.
-        self._raced: int | None = None  # The record that the last race has deleted.
-        self._rejected_step: Invocation | None = None
-        self._scripted_writes: defaultdict[int | None, list[Invocation]] = defaultdict(list)  # By value.
-        self._due_deletes: Counter[str] = Counter()  # By node.
-        self._old_position = 0  # In `_records`: where the search for the next old record to delete goes on.
-        self._to_delete: set[int] = set()  # The old records whose delete waits for a read.
-        self._asked: set[Key] = set()  # The records with a create or a read that began after the last change of faults.
-        self._confirmed: list[_Record] = []
+        self.weights = {f: weight for f, weight in WRITE_WEIGHTS.items() if f in self.options.sends}
+        self.records: list[_Record] = []  # The oldest first.
+        self.by_name: dict[Key, _Record] = {}
+        self._untouched: list[int] = []  # Records that are not among `records`, so that no operation picks them.
+        self.unfinished: Counter[int] = Counter()  # By record: the attempts of writes that may still take effect.
+        self.unread: dict[int, None] = {}  # An ordered set: the records written since the last `read_back`.
+        self.rejected_step: Invocation | None = None
+        self.scripted_writes: defaultdict[int | None, list[Invocation]] = defaultdict(list)  # By value.
+        self.due_deletes: Counter[str] = Counter()  # By node.
+        self.to_delete: set[int] = set()  # The old records whose delete waits for a read.
+        self.asked: set[Key] = set()  # The records with a create or a read that began after the last change of faults.
+        self.confirmed: list[_Record] = []
         self._fields = ComparedFields()
-        self._versions = KnownVersions(self.options.versioned)
+        self.versions = KnownVersions(self.options.versioned)
 
-        self._in_doubt: dict[int, Invocation] = {}  # By value: writes with `retries` whose last news is indeterminate.
-        self._live_attempts: Counter[int] = Counter()  # By value: the attempts that are not known to have failed.
-        self._acknowledged_before_fault: list[Invocation] = []
-        self._repeats: dict[str, deque[Invocation]] = {}  # By node: what it has yet to get again since the last fault.
-        self._repeated_values: set[int] = set()  # Those whose record is read after their next response.
+        self.in_doubt: dict[int, Invocation] = {}  # By value: writes with `retries` whose last news is indeterminate.
+        self.live_attempts: Counter[int] = Counter()  # By value: the attempts that are not known to have failed.
+        self.repeats: dict[str, deque[Invocation]] = {}  # By node: what it has yet to get again since the last fault.
+        self.repeated_values: set[int] = set()  # Those whose record is read after their next response.
 
     # Choosing operations.
 
     def next(self, client: int, random: Random) -> Invocation | None:
-        if self._records and random.random() < self.options.reads:
+        if self.records and random.random() < self.options.reads:
             return self.read(self._pick_any(random).name)
-        [f] = random.choices(list(self._weights), list(self._weights.values()))
-        return self._write(f, random)
+        [f] = random.choices(list(self.weights), list(self.weights.values()))
+        return self.write(f, random)
 
     def create(self) -> Invocation:
         value = next(self._values)
-        self._asked.add(value)
-        return self._begin(Invocation("create", [value, value]))
+        self.asked.add(value)
+        return self.begin(Invocation("create", [value, value]))
 
     def create_untouched(self) -> Invocation:
         """Return the create of a record that no write repairs, and that no read of the load brings into a cache."""
@@ -217,76 +218,73 @@ class Records(Workload):
         return create
 
     def read(self, name: Key) -> Invocation:
-        self._asked.add(name)
+        self.asked.add(name)
         return Invocation("read", [name, None])
 
     def update(self, name: int) -> Invocation:
         value = next(self._values)
-        self._by_name[name].sent_updates.append(value)
-        return self._begin(Invocation("update", [name, value]))
+        self.by_name[name].sent_updates.append(value)
+        return self.begin(Invocation("update", [name, value]))
 
     def rival_of(self, argument: list[int]) -> Invocation:
         """Return an update that sends the same version as the earlier one with this `[record, value]`."""
         name, value = argument
         rival = self.update(name)
-        self._versions.copy(name, source=value, target=rival.value[1])
+        self.versions.copy(name, source=value, target=rival.value[1])
         return rival
 
     def delete(self, name: int) -> Invocation:
-        return self._begin(Invocation("delete", [name, None]))
+        return self.begin(Invocation("delete", [name, None]))
 
     def list_all(self) -> Invocation:
         return Invocation("list", patience_s=LIST_PATIENCE_S)
 
-    def _begin(self, write: Invocation) -> Invocation:
+    def begin(self, write: Invocation) -> Invocation:
         """Note that an attempt of a write will be sent, and return it."""
         name, value = write.value
         if write.f in self.options.retried:
-            self._live_attempts[value] += 1
+            self.live_attempts[value] += 1
         if write.f != "create":
-            self._versions.saw_begin(write)
+            self.versions.saw_begin(write)
         if write.f == "delete":
-            self._by_name[name].is_live = False
+            self.by_name[name].is_live = False
         else:
-            self._unfinished[name] += 1
+            self.unfinished[name] += 1
         return write
 
-    def _write(self, f: str, random: Random) -> Invocation:
+    def write(self, f: str, random: Random) -> Invocation:
         """Return a write of this kind, or a create if no record is found that it may change."""
-        if f == "update" and (record := self._pick(random, self._may_update) or self._last_read_to_update()):
+        if f == "update" and (record := self.pick(random, self.may_update) or self.last_read_to_update()):
             return self.update(record.name)
-        if f == "update" and f in self.options.versioned and (record := self._pick(random, lambda each: each.is_live)):
+        if f == "update" and f in self.options.versioned and (record := self.pick(random, lambda each: each.is_live)):
             return self.read(record.name)
-        if f == "delete" and (record := self._pick(random, self._may_delete)):
+        if f == "delete" and (record := self.pick(random, self.may_delete)):
             return self.delete(record.name)
         return self.create()
 
-    def _may_update(self, record: _Record) -> bool:
-        return record.is_live and self._versions.favors("update", record.name)
+    def may_update(self, record: _Record) -> bool:
+        return record.is_live and self.versions.favors("update", record.name)
 
-    def _last_read_to_update(self) -> _Record | None:
+    def last_read_to_update(self) -> _Record | None:
         """Return a record with a fresh version, even if those are too few for random picks to find."""
-        names = (name for name in islice(self._versions.fresh_names(), MAX_PICKS) if name not in self._untouched)
-        return next(filter(self._may_update, map(self._by_name.__getitem__, names)), None)
+        names = (name for name in islice(self.versions.fresh_names(), MAX_PICKS) if name not in self._untouched)
+        return next(filter(self.may_update, map(self.by_name.__getitem__, names)), None)
 
-    def _is_at_rest(self, record: _Record) -> bool:
-        return record.is_live and not self._unfinished[record.name]
+    def is_at_rest(self, record: _Record) -> bool:
+        return record.is_live and not self.unfinished[record.name]
 
-    def _may_delete(self, record: _Record) -> bool:
-        return record.is_confirmed and self._is_at_rest(record) and self._versions.favors("delete", record.name)
+    def may_delete(self, record: _Record) -> bool:
+        return record.is_confirmed and self.is_at_rest(record) and self.versions.favors("delete", record.name)
 
-    def _may_race(self, record: _Record) -> bool:
-        return self._may_delete(record) and self._may_update(record)
-
-    def _is_deleted(self, name: int) -> bool:
-        return name in self._by_name and not self._by_name[name].is_live
+    def is_deleted(self, name: int) -> bool:
+        return name in self.by_name and not self.by_name[name].is_live
 
     def _pick_any(self, random: Random) -> _Record:
         is_from_newest = random.getrandbits(1)
-        return random.choice(self._records[-NEWEST:] if is_from_newest else self._records)
+        return random.choice(self.records[-NEWEST:] if is_from_newest else self.records)
 
-    def _pick(self, random: Random, fits: Callable[[_Record], bool]) -> _Record | None:
-        if not self._records:
+    def pick(self, random: Random, fits: Callable[[_Record], bool]) -> _Record | None:
+        if not self.records:
             return None
         picks = (self._pick_any(random) for _ in range(MAX_PICKS))
         return next(filter(fits, picks), None)
@@ -296,11 +294,10 @@ class Records(Workload):
         for number in range(OPENING_RECORDS):
             if "create" in self.options.retried:
                 first = self.create()
-                yield [first, self._begin(first)]
+                yield [first, self.begin(first)]
             yield from self._whole_life(races_delete=self.options.races_deletes and number % 2 == 1)
         if "update" in self.options.versioned:
             yield from self._version_races(count, random)
-        yield from super().opening(count, random)
 
     def _version_races(self, count: int, random: Random) -> Iterator[list[Invocation]]:
         """Yield reads, each followed by `count` updates with its version.
@@ -308,9 +305,9 @@ class Records(Workload):
         They go to the nodes in turn, because a mutex inside a process hides the bug if one node gets them all.
         """
         for _ in range(OPENING_VERSION_RACES):
-            if record := self._pick(random, lambda each: each.is_live):
+            if record := self.pick(random, lambda each: each.is_live):
                 yield [self.read(record.name)]
-                if self._may_update(record):
+                if self.may_update(record):
                     nodes = islice(cycle(random.sample(self.nodes, len(self.nodes))), count)
                     yield [replace(self.update(record.name), node=node) for node in nodes]
 
@@ -318,196 +315,149 @@ class Records(Workload):
         """Create, update and delete a record. Every node reads it in between, so that a cache has an old value."""
         create = self.create()
         yield [create]
-        record = self._by_name.get(create.value[0])
+        record = self.by_name.get(create.value[0])
         if record is None:
             return
         name = record.name
-        yield self.at_every_node([self.read(name)])
-        if "update" in self.options.sends and self._may_update(record):  # The load may have changed it meanwhile.
+        yield self.part(AroundFaults).at_every_node([self.read(name)])
+        if "update" in self.options.sends and self.may_update(record):  # The load may have changed it meanwhile.
             yield [self.update(name), self.update(name)]
-            yield self.at_every_node([self.read(name)])
-        if "delete" in self.options.sends and self._may_delete(record):
-            rivals = [self.update(name)] if races_delete and self._may_update(record) else []
+            yield self.part(AroundFaults).at_every_node([self.read(name)])
+        if "delete" in self.options.sends and self.may_delete(record):
+            rivals = [self.update(name)] if races_delete and self.may_update(record) else []
             yield [*rivals, self.delete(name)]
-            yield self.at_every_node([self.read(name)])
-
-    def before_checkpoint(self) -> Iterator[list[Invocation]]:
-        """Repeat the indeterminate writes, whose retries may have met the same fault, and then list the records.
-
-        A service may answer each attempt of a create with the same ID, so that only the list shows a second record.
-        The lists also tell in which step a list that is wrong at the end became so.
-        """
-        latest = islice(reversed(self._in_doubt.values()), MAX_REPEATS_AT_CHECKPOINT)
-        yield [self._begin(write) for write in latest if not self._is_deleted(write.value[0])]
-        if "list" in self.options.sends:
-            yield [self.list_all()]
-
-    def race(self, count: int, random: Random) -> list[Invocation]:
-        """Return two creates, which may get one ID, or else conflicting operations on one record."""
-        if self._raced is not None:  # Read it now. After the next fault, that fault would seem to be the cause.
-            name, self._raced = self._raced, None
-            return [self.read(name)]
-        record = self._pick(random, self._may_race) or self._last_read_to_update()
-        if record is None or random.random() < CREATE_RACE_SHARE:
-            first = self.create()
-            is_twin = "create" in self.options.retried and random.getrandbits(1)
-            return [first, self._begin(first) if is_twin else self.create()]
-
-        read = self.read(record.name)
-        if "update" not in self.options.sends:
-            return [read]
-        may_race_delete = self.options.races_deletes and self._may_delete(record)  # Not once the updates have begun.
-        updates = [self.update(record.name), self.update(record.name)]
-        if may_race_delete and random.random() < DELETE_RACE_SHARE:
-            self._raced = record.name
-            return [*updates, self.delete(record.name), read]
-        return [*updates, read, read]
-
-    def last_writes(self, count: int, random: Random) -> list[Invocation]:
-        """Return each kind of write in turn. In a random mix, a fault could find the last delete in a snapshot."""
-        kinds = list(self._weights)
-        if count < len(kinds):
-            random.shuffle(kinds)
-        return [self._last_write(f, random) for f in islice(cycle(kinds), count)]
-
-    def _last_write(self, f: str, random: Random) -> Invocation:
-        """Avoid deleting the newest records. A fault loses those first, and an indeterminate delete would hide that."""
-        if f == "delete" and self._confirmed:
-            for record in random.choices(self._confirmed, k=MAX_PICKS):
-                if self._may_delete(record) and record not in self._records[-NEWEST:]:
-                    return self.delete(record.name)
-        return self._write(f, random)
-
-    def read_back(self) -> list[Invocation]:
-        """Return a read of each record that was newly written, through every node."""
-        names, self._unread = self._unread, {}
-        return [replace(self.read(name), node=node) for name in names for node in self.nodes]
+            yield self.part(AroundFaults).at_every_node([self.read(name)])
 
     def take_all_names(self) -> list[int]:
         """Return all records, also the deleted ones, to a caller that reads them in place of the next `read_back`."""
-        self._unread.clear()
-        return [record.name for record in self._by_name.values()]
+        self.unread.clear()
+        return [record.name for record in self.by_name.values()]
 
     def final(self) -> list[Invocation]:
-        reads = [self.read(name) for name in self._by_name]
+        reads = [self.read(name) for name in self.by_name]
         if "list" in self.options.sends:
             reads.append(self.list_all())
         return [replace(read, node=node, final=True) for node in self.nodes for read in reads]
 
-    def kind_of(self, invocation: Invocation) -> str:
-        """Count a list as a read. The load has no lists, so nothing else would show that a standby rejects them."""
-        return "read" if invocation.f == "list" else invocation.f
+    # Requests and their outcomes.
 
-    def keys_of(self, invocation: Invocation) -> list[Key]:
-        return [] if invocation.f == "list" else [invocation.value[0]]
-
-    def probe_key(self, kind: str, key: Key) -> Invocation | None:
-        """Return only reads, because another write to a record would hide the loss of the last one."""
-        return self.read(key) if kind == "read" and key in self._by_name else None
-
-    def write_shares(self) -> dict[str, float]:
-        share_per_weight = (1 - self.options.reads) / sum(self._weights.values())
-        return {f: weight * share_per_weight for f, weight in self._weights.items()}
-
-    def probe_write(self, f: str, random: Random) -> Invocation | None:
-        return self._write(f, random)
-
-    # Sending a write again, if the service promises that this has no second effect, and the probes around a fault.
-
-    def retry(self, invocation: Invocation) -> Invocation | None:
-        limits = {"create": self.options.create_retries, "update": self.options.update_retries}
-        if invocation.steady or invocation.retries >= limits.get(invocation.f, 0):
-            return None
+    def request(self, invocation: Invocation) -> Body:
+        """Return a body whose `key` is the service's ID. In a create, it is the ID to use if the service makes none."""
+        if invocation.f == "list":
+            return {"type": "list"} | self._fields.list_query(self._untouched)
         name, value = invocation.value
-        is_failed_probe = invocation.probe and value not in self._in_doubt  # A standby rejects thousands of those.
-        if is_failed_probe or self._is_deleted(name):
+        body = {"type": invocation.f, "key": name if invocation.f == "create" else self.by_name[name].id}
+        if invocation.f == "read" and self.part(Messaging).is_over_http:
+            return body | self._fields.query(name, self.by_name[name].sent_updates)
+        if base := self.part(Messaging).version_sent_by(invocation):
+            body[VERSION] = base.version
+        return body if value is None else body | {"value": value}
+
+    def outcome(self, invocation: Invocation, reply: Body) -> Outcome:
+        match invocation.f:
+            case "list" if not isinstance(reply["values"], list):
+                raise ValueError("the values of a list are not a list")
+            case "list":
+                return Outcome("ok", reply["values"], fields=report_on_list(reply))
+            case "create" if type(reply["id"]) not in (int, str):
+                raise ValueError("the ID of a create is neither an integer nor a text")
+            case "create":
+                return Outcome("ok", [*invocation.value, reply["id"]])
+            case "read":
+                name = invocation.value[0]
+                fields, version = self._fields_in(reply, name), self._version_in(reply, name)
+                return Outcome("ok", [name, reply["value"]], fields=fields, version=version)
+        return Outcome("ok", invocation.value)
+
+    def _fields_in(self, reply: Body, name: int) -> FieldReport | None:
+        """Return what a read says about the other fields, unless it may have found the next holder of the ID."""
+        if not self.part(Messaging).is_over_http:
             return None
-        return self._begin(invocation)
-
-    def twin(self, invocation: Invocation, random: Random) -> Invocation | None:
-        """Return another update with the same version, or else a second attempt of the same write."""
-        has_version = invocation.f == "update" and "update" in self.options.versioned
-        if has_version and not self._is_deleted(invocation.value[0]) and random.random() < TWIN_SHARE:
-            return self.rival_of(invocation.value)
-        if invocation.f not in self.options.retried or invocation.retries or random.random() >= TWIN_SHARE:
+        shows_update = reply["value"] in self.by_name[name].sent_updates
+        if not shows_update and reply["value"] != name:
             return None
-        return self._begin(invocation)
+        return self._fields.learn_from(reply, shows_update=shows_update)
 
-    def is_repeated(self, invocation: Invocation) -> bool:
-        return invocation.f in self.options.retried and self._live_attempts[invocation.value[1]] > 1
+    def _version_in(self, reply: Body, name: int) -> VersionedValue | None:
+        """Return the version in a read, unless that may be one of the next holder of the ID."""
+        version, value = reply.get(VERSION), reply["value"]
+        if not (self.options.versioned and isinstance(version, Version)):
+            return None
+        is_own = value == name or value in self.by_name[name].sent_updates
+        return VersionedValue(int(value), version) if is_own else None
 
-    def saw_fault(self, *, is_start: bool) -> None:
-        """Choose the writes that each node gets again. To the service, that looks as if their responses were lost."""
-        self._forget_confirmations()
-        is_due = is_start and "delete" in self.options.sends
-        self._due_deletes = Counter(dict.fromkeys(self.nodes, DELETES_PER_FAULT) if is_due else ())
-        if not self.options.retried:
+    def observe(self, invocation: Invocation, outcome: Outcome) -> Invocation | None:
+        if invocation.f == "read" and outcome.type == "ok":
+            self._observe_read(invocation.value[0], outcome.value[1])
+        if outcome.version:
+            self.versions.saw_read(invocation.value[0], outcome.version)
+        if invocation.f in self.read_only:
+            return None
+        if invocation is self.rejected_step:  # It has never begun.
+            return None
+        name, _value = invocation.value
+        # The first attempt of a create has had its read-back, and `follow_up` reads what a repeat may have changed.
+        is_repeated_create = invocation.f == "create" and name in self.by_name and name in self.repeated_values
+        may_be_repeat = _has_found_nothing(outcome) or self._has_met_conflict(invocation, outcome)  # Of a proxy.
+        may_have_changed = outcome.type != "fail" or may_be_repeat
+        if invocation.f != "create":
+            self.versions.saw_end(invocation, outcome)
+        if invocation.f != "delete":
+            self._observe_write(invocation, outcome)
+        elif not may_have_changed:
+            self.by_name[name].is_live = True
+        if name in self.by_name and may_have_changed and not is_repeated_create:
+            self.unread[name] = None
+        return None
+
+    def _observe_read(self, name: int, value: object) -> None:
+        record = self.by_name.get(name)
+        if record and (value == name or value in record.sent_updates):
+            self._confirm(record)
+
+    def _confirm(self, record: _Record) -> None:
+        """Let clients delete a record, unless it must stay untouched."""
+        if record.name in self.asked and not record.is_confirmed and record.name not in self._untouched:
+            record.is_confirmed = True
+            self.confirmed.append(record)
+
+    def _has_met_conflict(self, write: Invocation, outcome: Outcome) -> bool:
+        return write.f in self.options.versioned and is_conflict(outcome)
+
+    def _observe_write(self, write: Invocation, outcome: Outcome) -> None:
+        name, value = write.value
+        if outcome.type == "info":  # This attempt stays unfinished, whatever happens to the others.
+            if write.f in self.options.retried:
+                self.in_doubt[value] = Invocation(write.f, write.value)
             return
-        if is_start:
-            self._acknowledged_before_fault = list(self._writes_to_repeat())
-        latest_in_doubt = islice(reversed(self._in_doubt.values()), REPEATS)
-        writes = [*self._acknowledged_before_fault, *latest_in_doubt]
-        self._repeats = {node: deque(writes) for node in self.nodes}
+        self.unfinished[name] -= 1
+        if not self.unfinished[name]:
+            del self.unfinished[name]
+        if outcome.type == "fail":
+            if write.f in self.options.retried:
+                self.live_attempts[value] -= 1
+            if self.scripted_writes.get(value):  # Without an effect, it leaves its value free.
+                self.scripted_writes[value].pop()
+            return
 
-    def _forget_confirmations(self) -> None:
-        for record in self._confirmed:
-            record.is_confirmed = False
-        self._confirmed.clear()
-        self._asked.clear()
-        self._to_delete.clear()
+        self.in_doubt.pop(value, None)
+        if name not in self.by_name:  # The first ID stays its address, even if a repeat gets another.
+            self.by_name[name] = _Record(name, id=outcome.value[2])
+            if name not in self._untouched:
+                self.records.append(self.by_name[name])
+            self._confirm(self.by_name[name])
+        updates = self.by_name[name].last_updates
+        if write.f == "update" and value not in updates:
+            updates.append(value)
 
-    def _writes_to_repeat(self) -> Iterator[Invocation]:
-        """Yield acknowledged writes of every age, because a fault may lose the newest or those in a snapshot."""
-        stride = max(1, len(self._records) // (REPEATS * MAX_PICKS))
-        old_ones = self._records[::stride]
-        newest = self._records[-REPEATS * MAX_PICKS :]
-        if "create" in self.options.retried:
-            for record in _some_live(old_ones, newest):
-                yield Invocation("create", [record.name, record.name])
-        if "update" in self.options.retried:
-            # Only a value that was overwritten since can show that its update was applied again.
-            for record in _some_live(filter(_is_overwritten, old_ones), filter(_is_overwritten, newest)):
-                yield Invocation("update", [record.name, record.last_updates[0]])
+    def parts(self) -> list[type[Part]]:
+        return [RecordsScripts, RecordsProbing, RecordsAroundFaults, RecordsRepeatedWrites, RecordsMessaging]
 
-    def follow_up(self, invocation: Invocation, node: str) -> Invocation | None:
-        """After a repeat, return a read that shows its effect. Otherwise return a delete or a repeat that is due."""
-        if invocation.f in self.options.retried and invocation.value[1] in self._repeated_values:
-            name, value = invocation.value
-            self._repeated_values.remove(value)
-            if read := self.probe_key("read", name):
-                return read
-        if step := self._step_of_due_delete(invocation, node):
-            return step
-        while due := self._repeats.get(node):
-            write = due.popleft()
-            name, value = write.value
-            if not self._is_deleted(name):
-                self._repeated_values.add(value)
-                return self._begin(write)
-        return None
 
-    def _step_of_due_delete(self, served: Invocation, node: str) -> Invocation | None:
-        """Return the delete of the old record that a read has just found, or else the read of the next one."""
-        if served.f == "read" and (name := served.value[0]) in self._to_delete:
-            self._to_delete.remove(name)
-            if self._may_delete(self._by_name[name]):
-                return self.delete(name)
-        if self._due_deletes[node] and (record := self._next_old_record()):
-            self._due_deletes[node] -= 1
-            self._to_delete.add(record.name)
-            return self.read(record.name)
-        return None
+class RecordsScripts(Scripts):
+    """A script names a record by the value of its create, and must follow the three rules of the load."""
 
-    def _next_old_record(self) -> _Record | None:
-        """Return a record to delete. We skip every second one and the newest, so that a loss of any age can show."""
-        while self._old_position < len(self._records) - NEWEST:
-            record = self._records[self._old_position]
-            self._old_position += 2 if self._is_at_rest(record) else 1
-            if self._is_at_rest(record):
-                return record
-        return None
-
-    # Scripts.
+    workload: Records
 
     def scripted(self, f: str, value: Any) -> Invocation:
         match f, value:
@@ -535,155 +485,255 @@ class Records(Workload):
         """Return operations on the first record. Updates get the values that `count` examples of creates leave free."""
         first_free = FIRST_VALUE + count
         updates = [Invocation("update", [FIRST_VALUE, value]) for value in range(first_free, first_free + count)]
-        examples = [self.read(FIRST_VALUE), *updates, Invocation("delete", [FIRST_VALUE, None])]
-        return [each for each in examples if each.f in self.options.sends]
+        examples = [self.workload.read(FIRST_VALUE), *updates, Invocation("delete", [FIRST_VALUE, None])]
+        return [each for each in examples if each.f in self.workload.options.sends]
 
     def admit_scripted(self, invocation: Invocation) -> str:
         """Hold a script to the rules of the load. Only the run shows whether its times permit that."""
-        why_not = self._why_forbidden(invocation) or self._versions.why_unsendable(invocation)
+        workload = self.workload
+        why_not = self._why_forbidden(invocation) or workload.versions.why_unsendable(invocation)
         if why_not:
-            self._rejected_step = invocation
+            workload.rejected_step = invocation
         elif invocation.f != "read":
-            self._begin(invocation)
-            self._scripted_writes[invocation.value[1]].append(invocation)
+            workload.begin(invocation)
+            workload.scripted_writes[invocation.value[1]].append(invocation)
         return why_not
 
     def _why_forbidden(self, invocation: Invocation) -> str:
+        workload = self.workload
         name, value = invocation.value
-        if invocation.f != "create" and name not in self._by_name:
+        if invocation.f != "create" and name not in workload.by_name:
             return f"the create of {name} was not acknowledged"
         if invocation.f == "read":
             return ""
-        if self._is_deleted(name):
+        if workload.is_deleted(name):
             return f"the record of {name} may have been deleted"
-        if invocation.f == "delete" and self._unfinished[name]:
+        if invocation.f == "delete" and workload.unfinished[name]:
             return f"a write to the record of {name} may still take effect"
-        if invocation.f != "delete" and not all(
-            self._may_repeat(each, invocation) for each in self._scripted_writes[value]
-        ):
+        earlier = workload.scripted_writes.get(value, ())
+        if invocation.f != "delete" and not all(self._may_repeat(each, invocation) for each in earlier):
             return f"the value {value} was written before, and only an operation with `retries` may be repeated"
         return ""
 
     def _may_repeat(self, earlier: Invocation, write: Invocation) -> bool:
         """Return whether a write may have the value of an earlier one. Checks take both for attempts of one write."""
-        return write.f in self.options.retried and (write.f, write.value) == (earlier.f, earlier.value)
+        return write.f in self.workload.options.retried and (write.f, write.value) == (earlier.f, earlier.value)
 
-    # Requests and their outcomes.
 
-    def request(self, invocation: Invocation) -> Body:
-        """Return a body whose `key` is the service's ID. In a create, it is the ID to use if the service makes none."""
-        if invocation.f == "list":
-            return {"type": "list"} | self._fields.list_query(self._untouched)
+class RecordsProbing(Probing):
+    """Probes read records, and send the deletes and repeats that a fault has made due."""
+
+    workload: Records
+
+    def __post_init__(self) -> None:
+        self._old_position = 0  # In `records`: where the search for the next old record to delete goes on.
+
+    def kind_of(self, invocation: Invocation) -> str:
+        """Count a list as a read. The load has no lists, so nothing else would show that a standby rejects them."""
+        return "read" if invocation.f == "list" else invocation.f
+
+    def keys_of(self, invocation: Invocation) -> list[Key]:
+        return [] if invocation.f == "list" else [invocation.value[0]]
+
+    def probe_key(self, kind: str, key: Key) -> Invocation | None:
+        """Return only reads, because another write to a record would hide the loss of the last one."""
+        return self.workload.read(key) if kind == "read" and key in self.workload.by_name else None
+
+    def write_shares(self) -> dict[str, float]:
+        share_per_weight = (1 - self.workload.options.reads) / sum(self.workload.weights.values())
+        return {f: weight * share_per_weight for f, weight in self.workload.weights.items()}
+
+    def probe_write(self, f: str, random: Random) -> Invocation | None:
+        return self.workload.write(f, random)
+
+    def follow_up(self, invocation: Invocation, node: str) -> Invocation | None:
+        """After a repeat, return a read that shows its effect. Otherwise return a delete or a repeat that is due."""
+        workload = self.workload
+        if invocation.f in workload.options.retried and invocation.value[1] in workload.repeated_values:
+            name, value = invocation.value
+            workload.repeated_values.remove(value)
+            if read := self.probe_key("read", name):
+                return read
+        if step := self._step_of_due_delete(invocation, node):
+            return step
+        while due := workload.repeats.get(node):
+            write = due.popleft()
+            name, value = write.value
+            if not workload.is_deleted(name):
+                workload.repeated_values.add(value)
+                return workload.begin(write)
+        return None
+
+    def _step_of_due_delete(self, served: Invocation, node: str) -> Invocation | None:
+        """Return the delete of the old record that a read has just found, or else the read of the next one."""
+        workload = self.workload
+        if served.f == "read" and (name := served.value[0]) in workload.to_delete:
+            workload.to_delete.remove(name)
+            if workload.may_delete(workload.by_name[name]):
+                return workload.delete(name)
+        if workload.due_deletes[node] and (record := self._next_old_record()):
+            workload.due_deletes[node] -= 1
+            workload.to_delete.add(record.name)
+            return workload.read(record.name)
+        return None
+
+    def _next_old_record(self) -> _Record | None:
+        """Return a record to delete. We skip every second one and the newest, so that a loss of any age can show."""
+        workload = self.workload
+        while self._old_position < len(workload.records) - NEWEST:
+            record = workload.records[self._old_position]
+            self._old_position += 2 if workload.is_at_rest(record) else 1
+            if workload.is_at_rest(record):
+                return record
+        return None
+
+
+class RecordsAroundFaults(AroundFaults):
+    """Races are on one record, and a fault makes deletes and repeats due at each node."""
+
+    workload: Records
+
+    def __post_init__(self) -> None:
+        self._raced: int | None = None  # The record that the last race has deleted.
+        self._acknowledged_before_fault: list[Invocation] = []
+
+    def before_checkpoint(self) -> Iterator[list[Invocation]]:
+        """Repeat the indeterminate writes, whose retries may have met the same fault, and then list the records.
+
+        A service may answer each attempt of a create with the same ID, so that only the list shows a second record.
+        The lists also tell in which step a list that is wrong at the end became so.
+        """
+        workload = self.workload
+        latest = islice(reversed(workload.in_doubt.values()), MAX_REPEATS_AT_CHECKPOINT)
+        yield [workload.begin(write) for write in latest if not workload.is_deleted(write.value[0])]
+        if "list" in workload.options.sends:
+            yield [workload.list_all()]
+
+    def race(self, count: int, random: Random) -> list[Invocation]:
+        """Return two creates, which may get one ID, or else conflicting operations on one record."""
+        workload = self.workload
+        if self._raced is not None:  # Read it now. After the next fault, that fault would seem to be the cause.
+            name, self._raced = self._raced, None
+            return [workload.read(name)]
+        record = workload.pick(random, self._may_race) or workload.last_read_to_update()
+        if record is None or random.random() < CREATE_RACE_SHARE:
+            first = workload.create()
+            is_twin = "create" in workload.options.retried and random.getrandbits(1)
+            return [first, workload.begin(first) if is_twin else workload.create()]
+
+        read = workload.read(record.name)
+        if "update" not in workload.options.sends:
+            return [read]
+        # Not once the updates have begun.
+        may_race_delete = workload.options.races_deletes and workload.may_delete(record)
+        updates = [workload.update(record.name), workload.update(record.name)]
+        if may_race_delete and random.random() < DELETE_RACE_SHARE:
+            self._raced = record.name
+            return [*updates, workload.delete(record.name), read]
+        return [*updates, read, read]
+
+    def last_writes(self, count: int, random: Random) -> list[Invocation]:
+        """Return each kind of write in turn. In a random mix, a fault could find the last delete in a snapshot."""
+        kinds = list(self.workload.weights)
+        if count < len(kinds):
+            random.shuffle(kinds)
+        return [self._last_write(f, random) for f in islice(cycle(kinds), count)]
+
+    def read_back(self) -> list[Invocation]:
+        """Return a read of each record that was newly written, through every node."""
+        workload = self.workload
+        names, workload.unread = workload.unread, {}
+        return [replace(workload.read(name), node=node) for name in names for node in workload.nodes]
+
+    def saw_fault(self, *, is_start: bool) -> None:
+        """Choose the writes that each node gets again. To the service, that looks as if their responses were lost."""
+        workload = self.workload
+        self._forget_confirmations()
+        is_due = is_start and "delete" in workload.options.sends
+        workload.due_deletes = Counter(dict.fromkeys(workload.nodes, DELETES_PER_FAULT) if is_due else ())
+        if not workload.options.retried:
+            return
+        if is_start:
+            self._acknowledged_before_fault = list(self._writes_to_repeat())
+        latest_in_doubt = islice(reversed(workload.in_doubt.values()), REPEATS)
+        writes = [*self._acknowledged_before_fault, *latest_in_doubt]
+        workload.repeats = {node: deque(writes) for node in workload.nodes}
+
+    def _may_race(self, record: _Record) -> bool:
+        return self.workload.may_delete(record) and self.workload.may_update(record)
+
+    def _last_write(self, f: str, random: Random) -> Invocation:
+        """Avoid deleting the newest records. A fault loses those first, and an indeterminate delete would hide that."""
+        workload = self.workload
+        if f == "delete" and workload.confirmed:
+            for record in random.choices(workload.confirmed, k=MAX_PICKS):
+                if workload.may_delete(record) and record not in workload.records[-NEWEST:]:
+                    return workload.delete(record.name)
+        return workload.write(f, random)
+
+    def _forget_confirmations(self) -> None:
+        workload = self.workload
+        for record in workload.confirmed:
+            record.is_confirmed = False
+        workload.confirmed.clear()
+        workload.asked.clear()
+        workload.to_delete.clear()
+
+    def _writes_to_repeat(self) -> Iterator[Invocation]:
+        """Yield acknowledged writes of every age, because a fault may lose the newest or those in a snapshot."""
+        workload = self.workload
+        stride = max(1, len(workload.records) // (REPEATS * MAX_PICKS))
+        old_ones = workload.records[::stride]
+        newest = workload.records[-REPEATS * MAX_PICKS :]
+        if "create" in workload.options.retried:
+            for record in _some_live(old_ones, newest):
+                yield Invocation("create", [record.name, record.name])
+        if "update" in workload.options.retried:
+            # Only a value that was overwritten since can show that its update was applied again.
+            for record in _some_live(filter(_is_overwritten, old_ones), filter(_is_overwritten, newest)):
+                yield Invocation("update", [record.name, record.last_updates[0]])
+
+
+class RecordsRepeatedWrites(RepeatedWrites):
+    """Clients send a write again if the service promises that this has no second effect."""
+
+    workload: Records
+
+    def retry(self, invocation: Invocation) -> Invocation | None:
+        workload = self.workload
+        limits = {"create": workload.options.create_retries, "update": workload.options.update_retries}
+        if invocation.steady or invocation.retries >= limits.get(invocation.f, 0):
+            return None
         name, value = invocation.value
-        body = {"type": invocation.f, "key": name if invocation.f == "create" else self._by_name[name].id}
-        if invocation.f == "read" and self.is_over_http:
-            return body | self._fields.query(name, self._by_name[name].sent_updates)
-        if base := self.version_sent_by(invocation):
-            body[VERSION] = base.version
-        return body if value is None else body | {"value": value}
+        is_failed_probe = invocation.probe and value not in workload.in_doubt  # A standby rejects thousands of those.
+        if is_failed_probe or workload.is_deleted(name):
+            return None
+        return workload.begin(invocation)
+
+    def twin(self, invocation: Invocation, random: Random) -> Invocation | None:
+        """Return another update with the same version, or else a second attempt of the same write."""
+        workload = self.workload
+        has_version = invocation.f == "update" and "update" in workload.options.versioned
+        if has_version and not workload.is_deleted(invocation.value[0]) and random.random() < TWIN_SHARE:
+            return workload.rival_of(invocation.value)
+        if invocation.f not in workload.options.retried or invocation.retries or random.random() >= TWIN_SHARE:
+            return None
+        return workload.begin(invocation)
+
+    def is_repeated(self, invocation: Invocation) -> bool:
+        return invocation.f in self.workload.options.retried and self.workload.live_attempts[invocation.value[1]] > 1
+
+
+class RecordsMessaging(Messaging):
+    """A write may send the version of a read, and a missing record reads as null."""
+
+    workload: Records
 
     def version_sent_by(self, invocation: Invocation) -> VersionedValue | None:
-        return self._versions.sent_by(invocation)
-
-    def outcome(self, invocation: Invocation, reply: Body) -> Outcome:
-        match invocation.f:
-            case "list" if not isinstance(reply["values"], list):
-                raise ValueError("the values of a list are not a list")
-            case "list":
-                return Outcome("ok", reply["values"], fields=report_on_list(reply))
-            case "create" if type(reply["id"]) not in (int, str):
-                raise ValueError("the ID of a create is neither an integer nor a text")
-            case "create":
-                return Outcome("ok", [*invocation.value, reply["id"]])
-            case "read":
-                name = invocation.value[0]
-                fields, version = self._fields_in(reply, name), self._version_in(reply, name)
-                return Outcome("ok", [name, reply["value"]], fields=fields, version=version)
-        return Outcome("ok", invocation.value)
-
-    def _fields_in(self, reply: Body, name: int) -> FieldReport | None:
-        """Return what a read says about the other fields, unless it may have found the next holder of the ID."""
-        if not self.is_over_http:
-            return None
-        shows_update = reply["value"] in self._by_name[name].sent_updates
-        if not shows_update and reply["value"] != name:
-            return None
-        return self._fields.learn_from(reply, shows_update=shows_update)
-
-    def _version_in(self, reply: Body, name: int) -> VersionedValue | None:
-        """Return the version in a read, unless that may be one of the next holder of the ID."""
-        version, value = reply.get(VERSION), reply["value"]
-        if not (self.options.versioned and isinstance(version, Version)):
-            return None
-        is_own = value == name or value in self._by_name[name].sent_updates
-        return VersionedValue(int(value), version) if is_own else None
+        return self.workload.versions.sent_by(invocation)
 
     def outcome_of_missing_key(self, invocation: Invocation) -> Outcome:
         return Outcome("ok", invocation.value)
-
-    def observe(self, invocation: Invocation, outcome: Outcome) -> Invocation | None:
-        if invocation.f == "read" and outcome.type == "ok":
-            self._observe_read(invocation.value[0], outcome.value[1])
-        if outcome.version:
-            self._versions.saw_read(invocation.value[0], outcome.version)
-        if invocation.f in self.read_only:
-            return None
-        if invocation is self._rejected_step:  # It has never begun.
-            return None
-        name, _value = invocation.value
-        # The first attempt of a create has had its read-back, and `follow_up` reads what a repeat may have changed.
-        is_repeated_create = invocation.f == "create" and name in self._by_name and name in self._repeated_values
-        may_be_repeat = _has_found_nothing(outcome) or self._has_met_conflict(invocation, outcome)  # Of a proxy.
-        may_have_changed = outcome.type != "fail" or may_be_repeat
-        if invocation.f != "create":
-            self._versions.saw_end(invocation, outcome)
-        if invocation.f != "delete":
-            self._observe_write(invocation, outcome)
-        elif not may_have_changed:
-            self._by_name[name].is_live = True
-        if name in self._by_name and may_have_changed and not is_repeated_create:
-            self._unread[name] = None
-        return None
-
-    def _observe_read(self, name: int, value: object) -> None:
-        record = self._by_name.get(name)
-        if record and (value == name or value in record.sent_updates):
-            self._confirm(record)
-
-    def _confirm(self, record: _Record) -> None:
-        """Let clients delete a record, unless it must stay untouched."""
-        if record.name in self._asked and not record.is_confirmed and record.name not in self._untouched:
-            record.is_confirmed = True
-            self._confirmed.append(record)
-
-    def _has_met_conflict(self, write: Invocation, outcome: Outcome) -> bool:
-        return write.f in self.options.versioned and is_conflict(outcome)
-
-    def _observe_write(self, write: Invocation, outcome: Outcome) -> None:
-        name, value = write.value
-        if outcome.type == "info":  # This attempt stays unfinished, whatever happens to the others.
-            if write.f in self.options.retried:
-                self._in_doubt[value] = Invocation(write.f, write.value)
-            return
-        self._unfinished[name] -= 1
-        if not self._unfinished[name]:
-            del self._unfinished[name]
-        if outcome.type == "fail":
-            if write.f in self.options.retried:
-                self._live_attempts[value] -= 1
-            if self._scripted_writes.get(value):  # Without an effect, it leaves its value free.
-                self._scripted_writes[value].pop()
-            return
-
-        self._in_doubt.pop(value, None)
-        if name not in self._by_name:  # The first ID stays its address, even if a repeat gets another.
-            self._by_name[name] = _Record(name, id=outcome.value[2])
-            if name not in self._untouched:
-                self._records.append(self._by_name[name])
-            self._confirm(self._by_name[name])
-        updates = self._by_name[name].last_updates
-        if write.f == "update" and value not in updates:
-            updates.append(value)
 
 
 def _some_live(old_ones: Iterable[_Record], newest: Iterable[_Record]) -> Iterable[_Record]:

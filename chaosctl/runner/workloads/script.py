@@ -15,6 +15,7 @@ from chaosctl.faults.network.labelled import LabelledMessage
 from chaosctl.faults.triggers import Trigger
 from chaosctl.recording.records import EventRow
 from chaosctl.runner.workloads.clients import Clients
+from chaosctl.runner.workloads.parts.scripts import Scripts
 from chaosctl.runner.workloads.workload import Workload
 from chaosctl.support.units import to_ns
 
@@ -28,7 +29,7 @@ class Script:
         self._steps = steps
         self._control = control
         self._clients = clients
-        self._workload = workload
+        self._scripts = workload.part(Scripts)
 
     @property
     def wanted_types(self) -> set[str]:
@@ -60,8 +61,8 @@ class Script:
             self._send_step(step)
 
     def _send_step(self, step: ScriptStep) -> None:
-        invocation = msgspec.structs.replace(self._workload.scripted(step.f, step.value), node=step.node)
-        if why_not := self._workload.admit_scripted(invocation):
+        invocation = msgspec.structs.replace(self._scripts.scripted(step.f, step.value), node=step.node)
+        if why_not := self._scripts.admit_scripted(invocation):
             self._clients.record_not_sent(invocation, why_not)
         else:
             self._clients.send_scripted(invocation)

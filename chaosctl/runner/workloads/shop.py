@@ -16,13 +16,20 @@ from random import Random
 from typing import Any, ClassVar
 
 from chaosctl.recording.semantics import Semantics
-from chaosctl.runner.workloads.workload import (
+from chaosctl.runner.workloads.operation_types import (
     BUSINESS_REJECTION,
+    READ,
+    OperationType,
+    OperationTypes,
+)
+from chaosctl.runner.workloads.parts.probing import Probing
+from chaosctl.runner.workloads.parts.scripts import Scripts
+from chaosctl.runner.workloads.workload import (
     Body,
     Count,
     Invocation,
     Outcome,
-    Refusals,
+    Part,
     Share,
     Workload,
     WorkloadOptions,
@@ -67,12 +74,14 @@ class Shop(Workload):
 
     Options = ShopOptions
     options: ShopOptions
-    operations = ("browse", "order", "track", *FINAL_READ_ROLES)
+    operation_types = OperationTypes(
+        browse=READ,
+        # Once the items are sold out, a healthy shop rejects every order.
+        order=OperationType(refusals=BUSINESS_REJECTION, is_exhaustible=True),
+        track=READ,
+        **dict.fromkeys(FINAL_READ_ROLES, READ),
+    )
     semantics = Semantics.with_usual_names("shop", is_keyed=False)
-    refusals: ClassVar[Refusals] = {"order": BUSINESS_REJECTION}
-    exhaustible = frozenset({"order"})  # Once the items are sold out, a healthy shop refuses every order.
-    key_field = "item"
-    read_only = frozenset({"browse", "track", *FINAL_READ_ROLES})
 
     def __post_init__(self) -> None:
         self._final_read_nodes = {f: self.placement.get(role, self.nodes) for f, role in FINAL_READ_ROLES.items()}
@@ -84,33 +93,8 @@ class Shop(Workload):
             return Invocation("track", random.randint(1, self._order_count))
         item = random.randrange(self.options.items)
         if roll < TRACK_SHARE + self.options.orders:
-            return self._new_order(item)
+            return self.new_order(item)
         return Invocation("browse", item)
-
-    def write_shares(self) -> dict[str, float]:
-        return {"order": self.options.orders}
-
-    def probe_write(self, f: str, random: Random) -> Invocation | None:
-        return self._new_order(random.randrange(self.options.items))
-
-    def small_script(self) -> list[Invocation]:
-        """Return two orders of one item, and a look at its stock."""
-        orders = (Invocation("order", {"number": number, "item": 0}) for number in (1, 2))
-        return self.spread(*orders, Invocation("browse", 0))
-
-    def scripted(self, f: str, value: Any) -> Invocation:
-        """Accept an item for `browse` and `order`, an order number for `track`, and no value for final reads."""
-        if f in FINAL_READ_ROLES:
-            if value is not None:
-                raise ValueError(f"{f} take no value")
-            return Invocation(f)
-        if not isinstance(value, int) or value < 0:
-            meaning = "an order" if f == "track" else "an item, from 0"
-            raise ValueError(f"{f} takes an integer: {meaning}")
-        return self._new_order(value) if f == "order" else Invocation(f, value)
-
-    def script_value(self, f: str, value: Any) -> Any:
-        return value["item"] if f == "order" else value
 
     def request(self, invocation: Invocation) -> Body:
         if invocation.f == "order":
@@ -139,9 +123,52 @@ class Shop(Workload):
     def final(self) -> list[Invocation]:
         return [Invocation(f, node=node, final=True) for f, nodes in self._final_read_nodes.items() for node in nodes]
 
-    def _new_order(self, item: int) -> Invocation:
+    def new_order(self, item: int) -> Invocation:
         self._order_count += 1
         return Invocation("order", {"number": self._order_count, "item": item})
+
+    def parts(self) -> list[type[Part]]:
+        return [ShopScripts, ShopProbing]
+
+
+class ShopScripts(Scripts):
+    """A script gives only items, and its orders are numbered as those of the load are."""
+
+    workload: Shop
+
+    def small_script(self) -> list[Invocation]:
+        """Return two orders of one item, and a look at its stock."""
+        orders = (Invocation("order", {"number": number, "item": 0}) for number in (1, 2))
+        return self.spread(*orders, Invocation("browse", 0))
+
+    def objects_written(self, invocation: Invocation) -> list[Any]:
+        return [invocation.value["item"]] if invocation.f == "order" else []
+
+    def scripted(self, f: str, value: Any) -> Invocation:
+        """Accept an item for `browse` and `order`, an order number for `track`, and no value for final reads."""
+        if f in FINAL_READ_ROLES:
+            if value is not None:
+                raise ValueError(f"{f} take no value")
+            return Invocation(f)
+        if not isinstance(value, int) or value < 0:
+            meaning = "an order" if f == "track" else "an item, from 0"
+            raise ValueError(f"{f} takes an integer: {meaning}")
+        return self.workload.new_order(value) if f == "order" else Invocation(f, value)
+
+    def script_value(self, f: str, value: Any) -> Any:
+        return value["item"] if f == "order" else value
+
+
+class ShopProbing(Probing):
+    """Probes are orders as in the load."""
+
+    workload: Shop
+
+    def write_shares(self) -> dict[str, float]:
+        return {"order": self.workload.options.orders}
+
+    def probe_write(self, f: str, random: Random) -> Invocation | None:
+        return self.workload.new_order(random.randrange(self.workload.options.items))
 
 
 def _order_row(row: list[object]) -> list[int | str]:

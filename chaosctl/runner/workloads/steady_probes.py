@@ -8,7 +8,7 @@ A limit passes only if each kind of write has succeeded often enough. So a frequ
 kept it away for half of the limit. A closed loop has no rate, so any of its kinds may be rare.
 
 An extra write could overwrite the evidence of a lost one, so it goes to a key of its own if the workload has keys
-(`Workload.probe_write`). With `workload.regions`, the limit holds for each region, so each gets its own probes.
+(`Probing.probe_write`). With `workload.regions`, the limit holds for each region, so each gets its own probes.
 """
 
 from collections.abc import Callable
@@ -22,6 +22,8 @@ from msgspec.structs import replace
 
 from chaosctl.analysis.metrics.chance import MIN_CHANCE
 from chaosctl.experiment.model import Experiment
+from chaosctl.runner.workloads.parts.probing import Probing
+from chaosctl.runner.workloads.parts.scripts import Scripts
 from chaosctl.runner.workloads.workload import Invocation, Workload
 from chaosctl.support.units import to_ns
 
@@ -64,7 +66,7 @@ class SteadyProbes:
     def due_with(self, invocation: Invocation, region: str, now_ns: int) -> list[Invocation]:
         """Return the probes to send together with this operation of the load, whose client is in `region`."""
         region = region if self._regions else ""
-        self._last_sent_ns[region, self._workload.kind_of(invocation)] = now_ns
+        self._last_sent_ns[region, self._workload.part(Probing).kind_of(invocation)] = now_ns
         probes = []
         for kind, source in self._sources.items():
             absent_ns = now_ns - self._last_sent_ns.get((region, kind), 0)
@@ -76,17 +78,17 @@ class SteadyProbes:
 
 def _rare_reads(workload: Workload, random: Random, sent_per_limit: float) -> dict[str, ProbeSource]:
     """Return a source of probes for each rare kind of read."""
-    if not workload.read_kinds():
+    if not workload.part(Probing).read_kinds():
         return {}
-    examples = workload.examples(DRAWS, random)
+    examples = workload.part(Scripts).examples(DRAWS, random)
     shares = workload.options.shares()
     sources: dict[str, ProbeSource] = {}
-    for f in sorted(workload.read_kinds()):
-        of_kind = [each for each in examples if workload.kind_of(each) == f]
+    for f in sorted(workload.part(Probing).read_kinds()):
+        of_kind = [each for each in examples if workload.part(Probing).kind_of(each) == f]
         share = len(of_kind) / DRAWS
         if not of_kind and shares.get(f, 0) > 0:
             share = shares[f]
-            of_kind = [each for each in workload.examples(MAX_DRAWS, random) if each.f == f]
+            of_kind = [each for each in workload.part(Scripts).examples(MAX_DRAWS, random) if each.f == f]
         if of_kind and _may_stay_away(sent_per_limit * share):
             by_node = {each.node: each for each in of_kind}  # A read may name its node, and the nodes take turns.
             sources[f] = ProbeSource(cycle(by_node.values()).__next__)
@@ -99,12 +101,12 @@ def _writes(workload: Workload, random: Random, sent_per_limit: float) -> dict[s
     A kind that makes up half of the load is not rare at any rate: the other operations cannot fill its gaps.
     """
     sources: dict[str, ProbeSource] = {}
-    for f, exact_share in workload.write_shares().items():
+    for f, exact_share in workload.part(Probing).write_shares().items():
         share = round(exact_share, 9)  # 1 - 0.7 - 0.3 is not quite 0.
         if share > 0:
             is_rare = share < 1 / 2 and _may_stay_away(sent_per_limit * share)
             per_limit = PROBES_PER_LIMIT if is_rare else FREQUENT_PROBES_PER_LIMIT
-            sources[f] = ProbeSource(partial(workload.probe_write, f, random), per_limit)
+            sources[f] = ProbeSource(partial(workload.part(Probing).probe_write, f, random), per_limit)
     return sources
 
 

@@ -77,7 +77,8 @@ def _shape_of(onset: Onset, recording: Recording) -> StepShape:
 
 def _repeat(run: RunResult, shape: StepShape, folder: Path, watch: Watcher | None) -> RunResult:
     plan = run.plan.again()
-    plan.workload.exhaustible |= run.plan.workload.exhaustible
+    exhaustible = run.plan.workload.operation_types.exhaustible
+    plan.workload.operation_types = plan.workload.operation_types.changed(exhaustible, is_exhaustible=True)
     return run_on_processes(plan, folder, watch, make_driver=lambda deployment, _: deployment.make_control(shape))
 
 

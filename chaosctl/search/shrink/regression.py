@@ -24,6 +24,7 @@ from chaosctl.recording.calls import calls_of
 from chaosctl.recording.files.verdict_document import Verdict
 from chaosctl.runner.plan import make_plan
 from chaosctl.runner.subjects import subject_of
+from chaosctl.runner.workloads.parts.scripts import Scripts
 from chaosctl.search.kept_thresholds import forbids_damage
 from chaosctl.search.shrink import edits
 from chaosctl.search.shrink.reduction import SCRIPT_PATH, Reduction, value_at, with_value
@@ -225,7 +226,7 @@ def _new_operations(experiment: Experiment) -> Load:
     by_name: Load = {}
     for client in range(DRAWS):
         if invocation := plan.workload.next(client, random):
-            value = plan.workload.script_value(invocation.f, invocation.value)
+            value = plan.workload.part(Scripts).script_value(invocation.f, invocation.value)
             step = ScriptStep(node=invocation.node or "", f=invocation.f, value=value)
             by_name.setdefault(invocation.f, []).insert(0, step)
 

@@ -29,6 +29,7 @@ from chaosctl.recording.calls import Call, calls_of
 from chaosctl.recording.recording import Recording
 from chaosctl.recording.records import MessageRow
 from chaosctl.runner.plan import Plan, make_plan
+from chaosctl.runner.workloads.parts.scripts import Scripts
 from chaosctl.search.shrink.edits import start_of, starting_at, with_script
 from chaosctl.support.units import NS_PER_S, to_ns
 
@@ -142,7 +143,7 @@ def script_of(plan: Plan, recording: Recording, duration_s: float) -> list[Scrip
 
 def step_of(plan: Plan, call: Call) -> ScriptStep:
     """Return the step of a script that repeats an operation."""
-    value = plan.workload.script_value(call.invoked.f, call.invoked.value)
+    value = plan.workload.part(Scripts).script_value(call.invoked.f, call.invoked.value)
     step = {"at": f"{max(0, _last_sent_ns(call))}ns", "node": call.node, "f": call.invoked.f, "value": value}
     return ScriptStep.model_validate(step)
 

@@ -5,6 +5,7 @@ from msgspec.structs import replace
 
 from chaosctl.runner.cluster.members import Members
 from chaosctl.runner.workloads.clients import Clients
+from chaosctl.runner.workloads.parts.scripts import Scripts
 from chaosctl.services.deployment.preflight import MAX_READS, READ_RETRY_S, error_text, is_unsupported
 from chaosctl.services.deployment.proofs import Proofs
 from chaosctl.services.requests.application import Application
@@ -42,7 +43,9 @@ async def _send_until_ok(
         log_mark = LogMark(members)
         proofs.last_unproven = None
         # Each attempt has a new ID. The field "preflight" has the adapter explain what is wrong with the answer.
-        row = await clients.complete(replace(application.workload.scripted(operation, None), extra={"preflight": {}}))
+        row = await clients.complete(
+            replace(application.workload.part(Scripts).scripted(operation, None), extra={"preflight": {}})
+        )
         if row.type == "ok":
             return
         redirect = proofs.last_unproven

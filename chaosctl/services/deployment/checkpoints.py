@@ -22,6 +22,7 @@ from chaosctl.recording.event_types.runner import StepJudged
 from chaosctl.recording.recording import Recording
 from chaosctl.runner.prober import PARALLEL_PROBES
 from chaosctl.runner.subjects.deployment import Parts
+from chaosctl.runner.workloads.parts.around_faults import AroundFaults
 from chaosctl.runner.workloads.records import Records
 from chaosctl.runner.workloads.workload import Invocation
 from chaosctl.services.experiment.model import ServiceExperiment
@@ -54,6 +55,7 @@ class Checkpoints:
 
     def __init__(self, parts: Parts[ServiceExperiment], random: Random) -> None:
         self._workload = parts.workload
+        self._around_faults = self._workload.part(AroundFaults)
         self._clients = parts.clients
         self._journal = parts.journal
         self._clock = parts.clock
@@ -65,13 +67,13 @@ class Checkpoints:
         self._spent_ns = 0
 
     async def send_opening(self) -> None:
-        """Send `Workload.opening` beside the load.
+        """Send `AroundFaults.first_groups` beside the load.
 
         Some groups go to one node, and others to all. A mutex inside a process protects only against the first kind.
         """
         nodes = self._workload.nodes
         deadline_ns = self._clock.now_ns() + MAX_OPENING_NS
-        for group in self._workload.opening(PARALLEL_PROBES, self._random):
+        for group in self._around_faults.first_groups(PARALLEL_PROBES, self._random):
             node_count = self._random.choice((1, len(nodes)))
             self._send(group, self._random.sample(nodes, node_count), to_any_node=False)
             await self._clients.finish_probes()
@@ -85,7 +87,7 @@ class Checkpoints:
             self._journal.activity.wait_for("the checks")
             with self._clients.pause.during():
                 await self._finish_requests()
-                for group in self._workload.before_checkpoint():
+                for group in self._around_faults.before_checkpoint():
                     self._send(group, self._workload.nodes, to_any_node=True)
                     await self._finish_requests()
                 await self._judge()

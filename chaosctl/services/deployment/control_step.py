@@ -6,6 +6,7 @@ from itertools import cycle
 from chaosctl.runner.prober import PARALLEL_PROBES
 from chaosctl.runner.recovery import Recovery
 from chaosctl.runner.subjects.deployment import Parts, StepShape
+from chaosctl.runner.workloads.parts.around_faults import AroundFaults
 from chaosctl.services.deployment.checkpoints import Checkpoints
 from chaosctl.services.deployment.step_load import StepLoad
 from chaosctl.services.experiment.model import ServiceExperiment
@@ -16,6 +17,7 @@ class ControlStep:
 
     def __init__(self, parts: Parts[ServiceExperiment], recovery: Recovery, shape: StepShape) -> None:
         self._workload = parts.workload
+        self._around_faults = self._workload.part(AroundFaults)
         self._clients = parts.clients
         self._journal = parts.journal
         self._clock = parts.clock
@@ -40,16 +42,16 @@ class ControlStep:
     async def _spend_time_of_fault(self) -> None:
         """Tell the workload of a fault, because it then sends other requests, such as repeats of old writes."""
         end_ns = self._clock.now_ns() + self._shape.fault_ns
-        self._workload.saw_fault(is_start=True)
+        self._around_faults.saw_fault(is_start=True)
         for _ in range(math.ceil(self._shape.extra_writes / PARALLEL_PROBES)):
             if self._clock.now_ns() < end_ns:  # Under a fault, writes may have failed much faster than they succeed.
                 await self._write_one_round()
         await self._clock.sleep_until(end_ns)
-        self._workload.saw_fault(is_start=False)
+        self._around_faults.saw_fault(is_start=False)
         self._recovery.health.saw_fault(self._clock.now_ns())
 
     async def _write_one_round(self) -> None:
-        writes = self._workload.last_writes(PARALLEL_PROBES, self._recovery.random)
+        writes = self._around_faults.last_writes(PARALLEL_PROBES, self._recovery.random)
         for write, node in zip(writes, cycle(self._workload.nodes)):
             self._clients.send_probe(write, node)
         await self._clients.finish_probes()

@@ -9,6 +9,7 @@ from chaosctl.recording.files.verdict_document import ThresholdResult
 from chaosctl.recording.records import Operation
 from chaosctl.runner.routes import Route
 from chaosctl.runner.subjects.deployment import Parts
+from chaosctl.runner.workloads.parts.probing import Probing
 from chaosctl.runner.workloads.workload import Invocation
 from chaosctl.services.experiment.model import ServiceExperiment
 from chaosctl.support.units import to_ns
@@ -52,7 +53,7 @@ class DowntimeBudget:
     def _saw_outcome(self, invocation: Invocation, node: str, sent_ns: int, outcome: Operation) -> None:
         if not (self._limits and self._parts.journal.has_begun):
             return
-        route = Route(node if self._is_per_node else "", self._parts.workload.kind_of(invocation))
+        route = Route(node if self._is_per_node else "", self._parts.workload.part(Probing).kind_of(invocation))
         served_ns = self._served_ns.get(route, 0)
         self._has_long_gap |= outcome.time - served_ns >= min(self._limits_ns)
         if outcome.is_result and not invocation.probe:

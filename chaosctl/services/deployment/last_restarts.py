@@ -10,6 +10,7 @@ from chaosctl.faults.node_faults import KILL_AFTER_S
 from chaosctl.recording.event_types.runner import LastRestart
 from chaosctl.runner.prober import PARALLEL_PROBES
 from chaosctl.runner.recovery import Recovery
+from chaosctl.runner.workloads.parts.around_faults import AroundFaults
 
 
 async def stop_and_start(nodes: list[str], stop: StopKind, recovery: Recovery) -> None:
@@ -35,7 +36,7 @@ async def _stop_cleanly(nodes: list[str], recovery: Recovery) -> None:
     members = recovery.members
     first = [node for node in nodes if node in recovery.workload.nodes][:1]
     for node in first:
-        for write in recovery.workload.last_writes(PARALLEL_PROBES, recovery.random):
+        for write in recovery.workload.part(AroundFaults).last_writes(PARALLEL_PROBES, recovery.random):
             recovery.clients.send_probe(write, node)
     for group in (first, [node for node in nodes if node not in first]):
         for node in group:

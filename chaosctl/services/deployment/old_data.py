@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from chaosctl.recording.records import Operation
 from chaosctl.runner.workloads.key_value import KeyValueWorkload
 from chaosctl.runner.workloads.maelstrom import GCounter, GSet
+from chaosctl.runner.workloads.parts.scripts import Scripts
 from chaosctl.runner.workloads.queue import QueueWorkload
 from chaosctl.runner.workloads.records import FIRST_VALUE, Records
 from chaosctl.runner.workloads.txn import TxnListAppend, TxnRwRegister
@@ -31,14 +32,15 @@ def first_reads(workload: Workload, *, has_own_keys: bool) -> list[Invocation]:
         case Records() if "list" in workload.options.sends and not has_own_keys:
             return [workload.list_all()]
         case KeyValueWorkload() if not has_own_keys:
-            return [workload.scripted("read", key) for key in _keys(workload.options.keys, workload.options.canaries)]
+            keys = _keys(workload.options.keys, workload.options.canaries)
+            return [workload.part(Scripts).scripted("read", key) for key in keys]
         case TxnListAppend() | TxnRwRegister():
             keys = _keys(workload.options.keys, workload.options.canaries)
-            return [workload.scripted("txn", [["r", key]]) for key in keys]
+            return [workload.part(Scripts).scripted("txn", [["r", key]]) for key in keys]
         case GSet():
             return [workload.read_of_seeds()]
         case GCounter() | QueueWorkload():
-            return [workload.scripted("dequeue" if isinstance(workload, QueueWorkload) else "read", None)]
+            return [workload.part(Scripts).scripted("dequeue" if isinstance(workload, QueueWorkload) else "read", None)]
     return []
 
 

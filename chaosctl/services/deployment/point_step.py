@@ -30,6 +30,7 @@ from chaosctl.node.file_points import RECOVERY, STOP
 from chaosctl.runner.journaling.clock import POLL_NS
 from chaosctl.runner.prober import PARALLEL_PROBES
 from chaosctl.runner.recovery import Recovery
+from chaosctl.runner.workloads.parts.around_faults import AroundFaults
 from chaosctl.services.deployment.majority import Majority
 from chaosctl.services.deployment.replica_shutdown import SoleCopy
 from chaosctl.services.experiment.step import FaultStep
@@ -71,6 +72,7 @@ class PointStep:
     def __post_init__(self) -> None:
         self._clients = self.recovery.clients
         self._workload = self.recovery.workload
+        self._around_faults = self._workload.part(AroundFaults)
         self._members = self.recovery.members
         self._clock = self.recovery.clock
         self._journal = self.recovery.journal
@@ -100,7 +102,7 @@ class PointStep:
         """Write for `busy_ns`, apply the faults to their `nodes`, and return when those are starting again."""
         # Clients hold back their dequeues, so that a queue has messages to lose. They do not hold back the release of a
         # lock, because the service would then have nothing to write.
-        self._workload.is_holding = not self._workload.exclusive
+        self._around_faults.is_holding = not self._workload.operation_types.exclusive
         sole_copy = SoleCopy(FaultStep.of(faults), self.schedule, self.recovery, self.majority)
         await sole_copy.begin(nodes)
         await self._write_for(busy_ns)
@@ -108,7 +110,7 @@ class PointStep:
         with ExitStack() as pauses:
             last_crash = await self._run_chain(faults, sole_copy, pauses)
 
-        self._workload.is_holding = True  # Now locks stay held too. The recovery ends the hold, as after any step.
+        self._around_faults.is_holding = True  # Now locks stay held too. The recovery ends the hold, as after any step.
         await self._restart(last_crash)
         await sole_copy.end()
         await self._clock.wait_while(self.schedule.is_busy)  # An action may outlast the wait for its point.
@@ -198,7 +200,7 @@ class PointStep:
         live = list(filter(self._members.is_live, nodes))
         count = PARALLEL_PROBES - self._clients.pending_probes
         if live and count > 0:
-            for write, node in zip(self._workload.last_writes(count, self.recovery.random), cycle(live)):
+            for write, node in zip(self._around_faults.last_writes(count, self.recovery.random), cycle(live)):
                 self._clients.send_probe(write, node, to_any_node=True)
 
 

@@ -23,6 +23,7 @@ from chaosctl.runner.prober import backoff
 from chaosctl.runner.recovery import Recovery
 from chaosctl.runner.routes import Route
 from chaosctl.runner.subjects.deployment import Driver, Parts
+from chaosctl.runner.workloads.parts.probing import Probing
 from chaosctl.runner.workloads.workload import Invocation
 from chaosctl.services.deployment.downtime_budget import DowntimeBudget
 from chaosctl.services.deployment.leaders import Leaders
@@ -85,7 +86,7 @@ class Safeguards:
             self._last_ended = row
 
     def _saw_outcome(self, invocation: Invocation, node: str, sent_ns: int, outcome: Operation) -> None:
-        route = Route(node, self._parts.workload.kind_of(invocation))
+        route = Route(node, self._parts.workload.part(Probing).kind_of(invocation))
         self._health.saw_outcome(route, sent_ns, outcome)
         if self._parts.journal.has_begun:
             self._tried_ns[route] = outcome.time

@@ -18,6 +18,7 @@ from chaosctl.recording.event_types.runner import FailoverAwaited
 from chaosctl.recording.records import Operation
 from chaosctl.runner.recovery import MIN_REPORTED_WAIT_NS
 from chaosctl.runner.subjects.deployment import Parts
+from chaosctl.runner.workloads.parts.probing import Probing
 from chaosctl.runner.workloads.workload import Invocation, Key
 from chaosctl.services.deployment.step_fitting import must_be_noticed
 from chaosctl.services.experiment.model import ServiceExperiment
@@ -108,7 +109,7 @@ class FailoverWait:
                 return False
             if request.key is not None:
                 for node in others:
-                    probe = parts.workload.probe_key(request.kind, request.key)
+                    probe = parts.workload.part(Probing).probe_key(request.kind, request.key)
                     if probe is None:  # Such as a write to a canary key, which nobody may overwrite.
                         return True
                     parts.clients.send_probe(probe, node)
@@ -128,7 +129,7 @@ class FailoverWait:
 
     def _saw_outcome(self, invocation: Invocation, node: str, sent_ns: int, row: Operation) -> None:
         if row.is_result:
-            self._working_kinds.add(self._parts.workload.kind_of(invocation))
+            self._working_kinds.add(self._parts.workload.part(Probing).kind_of(invocation))
         if not self._away or node in self._away:
             return
         if not row.is_result:
@@ -138,9 +139,11 @@ class FailoverWait:
 
     def _requests_of(self, invocation: Invocation) -> list[_Request]:
         workload = self._parts.workload
-        if invocation.f in workload.held_back:  # Clients send no more of these until the fault has ended.
+        # Clients send no more of these until the fault has ended.
+        if workload.operation_types[invocation.f].is_held_back:
             return []
-        return [_Request(workload.kind_of(invocation), key) for key in (*workload.keys_of(invocation), None)]
+        probing = workload.part(Probing)
+        return [_Request(probing.kind_of(invocation), key) for key in (*probing.keys_of(invocation), None)]
 
     def _replicas_around(self, away: frozenset[str]) -> list[str]:
         """Return the nodes of the service that has lost these nodes and still has others, or else an empty list."""

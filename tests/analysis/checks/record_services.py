@@ -11,6 +11,9 @@ from msgspec.structs import replace
 
 from chaosctl.node.messages import ErrorCode
 from chaosctl.runner.workloads.operation_log import outcome_of, outcome_without_reply
+from chaosctl.runner.workloads.parts.around_faults import AroundFaults
+from chaosctl.runner.workloads.parts.probing import Probing
+from chaosctl.runner.workloads.parts.repeated_writes import RepeatedWrites
 from chaosctl.runner.workloads.records import Records, RecordsOptions
 from tests.analysis.checks.record_histories import FINAL_READS_MS
 from tests.analysis.checks.recording_builder import RecordingBuilder
@@ -138,17 +141,20 @@ class Simulation:
         heapq.heappush(self._queue, (self._now_ms + delay_ms, next(self._order), action))
 
     def _race(self) -> None:
-        for invocation in self.workload.race(4, self.random):
+        for invocation in self.workload.part(AroundFaults).race(4, self.random):
             self._send(invocation)
 
     def _load(self) -> None:
-        for invocation in [self.workload.next(0, self.random), *self.workload.last_writes(3, self.random)]:
+        for invocation in [
+            self.workload.next(0, self.random),
+            *self.workload.part(AroundFaults).last_writes(3, self.random),
+        ]:
             self._send(invocation)
-            if twin := self.workload.twin(invocation, self.random):
+            if twin := self.workload.part(RepeatedWrites).twin(invocation, self.random):
                 self._send(twin)
 
     def _crash(self) -> None:
-        self.workload.saw_fault(is_start=True)
+        self.workload.part(AroundFaults).saw_fault(is_start=True)
         self.service.crash()
         if self.service.bug == "loses one record":
             self._lose_one_record()
@@ -198,7 +204,7 @@ class Simulation:
         self._after(TIMEOUT_MS, lambda: end(outcome_without_reply(self.workload, invocation, "net-timeout")))
 
     def _follow(self, invocation, *, is_in_doubt: bool) -> None:
-        if is_in_doubt and (retry := self.workload.retry(invocation)):
+        if is_in_doubt and (retry := self.workload.part(RepeatedWrites).retry(invocation)):
             self._send(replace(retry, retries=invocation.retries + 1))
-        elif not invocation.final and (follow_up := self.workload.follow_up(invocation, "n1")):
+        elif not invocation.final and (follow_up := self.workload.part(Probing).follow_up(invocation, "n1")):
             self._send(follow_up)

@@ -18,6 +18,7 @@ from chaosctl.runner.run import run_on_processes
 from chaosctl.runner.subjects import SUBJECTS, SubjectEntry
 from chaosctl.runner.subjects.deployment import Deployment
 from chaosctl.runner.subjects.subject import Subject
+from chaosctl.runner.workloads.parts.scripts import Scripts
 
 EXPERIMENT = """
 name = "snippet"
@@ -63,7 +64,7 @@ class SnippetScope(Scope):
 
 class SnippetDeployment(Deployment):
     async def preflight(self):
-        self.parts.clients.send_scripted(self.parts.workload.scripted("echo", "preflight"))
+        self.parts.clients.send_scripted(self.parts.workload.part(Scripts).scripted("echo", "preflight"))
         await self.parts.clock.wait_while(lambda: not self.parts.clients.is_idle)
 
 

@@ -11,6 +11,9 @@ from chaosctl.recording.records import NOT_SENT
 from chaosctl.runner.workloads.deletions import MAX_OTHER_READS, MAX_STOCK
 from chaosctl.runner.workloads.key_value import KeyValueOptions, KeyValueWorkload
 from chaosctl.runner.workloads.maelstrom import GSet, GSetOptions
+from chaosctl.runner.workloads.parts.around_faults import AroundFaults
+from chaosctl.runner.workloads.parts.messaging import Messaging
+from chaosctl.runner.workloads.parts.probing import Probing
 from chaosctl.runner.workloads.workload import Outcome
 from chaosctl.support.errors import BadInput
 from tests.conftest import plan_of
@@ -49,7 +52,9 @@ def test_a_key_is_deleted_once_after_its_only_write_was_acknowledged(has_keys, s
         return operation.value[0] if has_keys else operation.value
 
     for step in range(600):
-        operations = workload.last_writes(3, random) if step % 50 == 0 else [workload.next(0, random)]
+        operations = (
+            workload.part(AroundFaults).last_writes(3, random) if step % 50 == 0 else [workload.next(0, random)]
+        )
         for operation in operations:
             if operation.f in ("delete", "remove"):
                 assert key_of(operation) in acknowledged - deleted
@@ -72,7 +77,7 @@ def test_a_key_is_deleted_once_after_its_only_write_was_acknowledged(has_keys, s
 @pytest.mark.parametrize("has_keys", [True, False])
 def test_over_http_a_key_that_a_fault_has_lost_is_not_deleted(has_keys):
     workload = key_value(deletes=0.1) if has_keys else g_set(removes=0.1)
-    workload.is_over_http = True
+    workload.part(Messaging).is_over_http = True
     random = Random(1)
     stored = set()
 
@@ -84,7 +89,7 @@ def test_over_http_a_key_that_a_fault_has_lost_is_not_deleted(has_keys):
             stored.remove(key)
         result = [key, 1 if key in stored else None] if has_keys else sorted(stored)
         workload.observe(operation, Outcome("ok", result))
-        if probe := workload.follow_up(operation, "n3"):
+        if probe := workload.part(Probing).follow_up(operation, "n3"):
             serve(probe)
 
     for _ in range(200):
@@ -92,7 +97,7 @@ def test_over_http_a_key_that_a_fault_has_lost_is_not_deleted(has_keys):
     lost = {key for key in stored if key % 2}
     stored -= lost
     kept = set(stored)
-    workload.saw_fault(is_start=True)
+    workload.part(AroundFaults).saw_fault(is_start=True)
     for _ in range(500):
         serve(workload.next(0, random))
     assert kept - stored
@@ -107,17 +112,17 @@ def test_deletes_get_their_share_and_leave_writes_for_the_keys_of_the_file():
 def test_a_crash_finds_a_fresh_delete_that_is_read_back_through_every_node():
     workload = key_value(deletes=0.1)
     served(workload, 200)
-    workload.read_back()
-    delete, *_ = workload.last_writes(1, Random(0))
+    workload.part(AroundFaults).read_back()
+    delete, *_ = workload.part(AroundFaults).last_writes(1, Random(0))
     assert delete.f == "delete"
-    assert {read.node for read in workload.read_back() if read.value == delete.value} == set(NODES)
-    assert workload.probe_key("write", delete.value[0]) is None
+    assert {read.node for read in workload.part(AroundFaults).read_back() if read.value == delete.value} == set(NODES)
+    assert workload.part(Probing).probe_key("write", delete.value[0]) is None
 
 
 def test_final_reads_of_a_long_run_are_bounded_and_cover_the_deletes_around_a_fault():
     workload = key_value(deletes=0.5, reads=0)
     before = [each.value[0] for each in served(workload, 3000) if each.f == "delete"]
-    workload.saw_fault(is_start=True)
+    workload.part(AroundFaults).saw_fault(is_start=True)
     after = [each.value[0] for each in served(workload, 3000) if each.f == "delete"]
     read = {each.value[0] for each in workload.final()}
     assert read >= {*before[-5:], *after[:5], *after[-5:]}

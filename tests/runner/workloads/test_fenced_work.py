@@ -7,6 +7,7 @@ position of the write among those that the resource accepted.
 import pytest
 
 from chaosctl.runner.workloads.consensus import FencedWork
+from chaosctl.runner.workloads.parts.scripts import Scripts
 from chaosctl.runner.workloads.workload import Invocation, Outcome, WorkloadOptions
 
 NODES = ("n1", "n2")
@@ -21,4 +22,4 @@ def test_fenced_work_takes_holder_token_and_position_from_the_answer():
 
 def test_scripted_work_takes_no_value():
     with pytest.raises(ValueError, match="takes no value"):
-        FencedWork(WorkloadOptions(), NODES, {}).scripted("work", 1)
+        FencedWork(WorkloadOptions(), NODES, {}).part(Scripts).scripted("work", 1)

@@ -31,10 +31,14 @@ from chaosctl.runner.workloads.maelstrom import (
 )
 from chaosctl.runner.workloads.mergeable import CounterWorkload, MergeableOptions, SetWorkload
 from chaosctl.runner.workloads.operation_log import outcome_of
+from chaosctl.runner.workloads.parts.around_faults import AroundFaults
+from chaosctl.runner.workloads.parts.messaging import Messaging
+from chaosctl.runner.workloads.parts.probing import Probing
+from chaosctl.runner.workloads.parts.scripts import Scripts
 from chaosctl.runner.workloads.queue import QueueOptions, QueueWorkload
 from chaosctl.runner.workloads.shop import Shop
 from chaosctl.runner.workloads.txn import TxnListAppend, TxnOptions, TxnRwRegister
-from chaosctl.runner.workloads.workload import Invocation, Outcome, Workload, WorkloadOptions
+from chaosctl.runner.workloads.workload import Invocation, Outcome, WorkloadOptions
 from chaosctl.support import registry
 from chaosctl.support.units import END_OF_TIME
 from tests.conftest import plan_of, text_of
@@ -156,7 +160,7 @@ def test_transactions_write_unique_values_and_retire_keys():
 
 def test_transactions_use_the_maelstrom_format():
     workload = TxnRwRegister(TxnOptions(), NODES, {})
-    invocation = workload.scripted("txn", [["r", 1], ["w", 2, 3]])
+    invocation = workload.part(Scripts).scripted("txn", [["r", 1], ["w", 2, 3]])
     assert workload.request(invocation) == {"type": "txn", "txn": [["r", 1, None], ["w", 2, 3]]}
     reply = {"type": "txn_ok", "txn": [["r", 1, 9], ["w", 2, 3]]}
     assert workload.outcome(invocation, reply) == Outcome("ok", reply["txn"])
@@ -172,7 +176,7 @@ def test_an_answer_to_another_transaction_is_malformed(answer):
 @pytest.mark.parametrize("value", [None, [], [["r"]], [["append", 1]], [["w", 1, 2]], ["r"]])
 def test_a_script_with_no_transaction_is_refused(value):
     with pytest.raises(ValueError, match="txn takes"):
-        TxnListAppend(TxnOptions(), NODES, {}).scripted("txn", value)
+        TxnListAppend(TxnOptions(), NODES, {}).part(Scripts).scripted("txn", value)
 
 
 # Maelstrom's broadcast and counters.
@@ -315,7 +319,7 @@ def test_counters_get_increments_and_final_reads():
 
 def test_a_missing_key_reads_as_null():
     workload = KeyValueWorkload(KeyValueOptions(), NODES, {})
-    assert workload.outcome_of_missing_key(Invocation("read", [3, None])) == Outcome("ok", [3, None])
+    assert workload.part(Messaging).outcome_of_missing_key(Invocation("read", [3, None])) == Outcome("ok", [3, None])
 
 
 @pytest.mark.parametrize(("kind", "empty"), [(GCounter, 0), (GSet, [])])
@@ -343,8 +347,8 @@ def test_in_a_row_groups_operations_by_key():
 def test_a_small_script_is_always_the_same_and_uses_several_nodes(kind):
     workload_type = registry.load(WORKLOADS[kind])
     workload = workload_type(workload_type.Options(), NODES, {})
-    script = workload.small_script()
-    assert script == workload.small_script()
+    script = workload.part(Scripts).small_script()
+    assert script == workload.part(Scripts).small_script()
     assert len(script) <= 10
     assert [operation.node for operation in script[:2]] == ["n1", "n2"]
     assert all(each.node in NODES and each.f in workload.operations and workload.request(each) for each in script)
@@ -353,7 +357,8 @@ def test_a_small_script_is_always_the_same_and_uses_several_nodes(kind):
 class RareWrites(KeyValueWorkload):
     """Draws its script, as a user's workload does."""
 
-    small_script = Workload.small_script
+    def parts(self):
+        return []
 
     def next(self, client, _random):
         return Invocation("write" if client % 8 == 7 else "read", [client % 3, client])
@@ -363,7 +368,10 @@ class RareWrites(KeyValueWorkload):
 def test_a_small_script_begins_with_two_writes_that_conflict_and_a_read(kind):
     workload_type = RareWrites if kind == "drawn" else registry.load(WORKLOADS[kind])
     workload = workload_type(workload_type.Options(), NODES, {})
-    written = [workload.objects_written(each) for each in workload.small_script()[: workload.verified_operations]]
+    written = [
+        workload.part(Scripts).objects_written(each)
+        for each in workload.part(Scripts).small_script()[: workload.part(Scripts).verified_operations]
+    ]
     if set(workload.operations) - workload.read_only:
         first, second, *_ = filter(None, written)
         assert set(first) & set(second)
@@ -373,12 +381,12 @@ def test_a_small_script_begins_with_two_writes_that_conflict_and_a_read(kind):
 
 @pytest.mark.parametrize("share", [0, 0.2])
 def test_a_small_script_has_only_operations_that_the_options_allow(share):
-    script = KeyValueWorkload(KeyValueOptions(cas=share), NODES, {}).small_script()
+    script = KeyValueWorkload(KeyValueOptions(cas=share), NODES, {}).part(Scripts).small_script()
     assert any(operation.f == "cas" for operation in script) == bool(share)
 
 
 def test_the_first_two_transfers_of_a_small_script_overdraw_only_together():
-    first, second, *rest = make_bank(balance=30).small_script()
+    first, second, *rest = make_bank(balance=30).part(Scripts).small_script()
     amounts = first.value["amount"], second.value["amount"]
     assert first.value["from"] == second.value["from"]
     assert max(amounts) <= 30 < sum(amounts)
@@ -399,46 +407,48 @@ def test_writes_first_lasts_until_a_write_succeeds_and_adds_none_to_pure_reads()
 def test_a_key_that_only_a_script_uses_is_probed_too(key):
     """Otherwise the runner would give that key up, although a write of it hangs for ever."""
     workload = plan_of(text_of("raft/crash")).workload
-    assert workload.probe_key("write", key).value[0] == key
-    assert workload.probe_key("cas", key) is None  # Nobody has seen a value yet.
+    assert workload.part(Probing).probe_key("write", key).value[0] == key
+    assert workload.part(Probing).probe_key("cas", key) is None  # Nobody has seen a value yet.
 
 
 def test_each_overwrite_that_a_crash_point_may_interrupt_is_read_back():
     """Otherwise the next write to that key repairs it, and a store that destroys the old value passes."""
     workload = KeyValueWorkload(KeyValueOptions(reads=0), NODES, {})
-    workload.canaries.outlook = FaultOutlook(lambda: 0, lambda: END_OF_TIME, lambda: False, lambda: False)
+    workload.part(AroundFaults).canaries.outlook = FaultOutlook(
+        lambda: 0, lambda: END_OF_TIME, lambda: False, lambda: False
+    )
     written = set()
     for _ in range(100):
         [write] = generate(workload, 1)
         workload.outcome(write, {})
         written.add(write.value[0])
-    workload.read_back()
+    workload.part(AroundFaults).read_back()
 
-    workload.is_holding = True
-    in_flight = [*generate(workload, 8), *workload.last_writes(4, Random(1))]
+    workload.part(AroundFaults).is_holding = True
+    in_flight = [*generate(workload, 8), *workload.part(AroundFaults).last_writes(4, Random(1))]
 
     overwritten = {write.value[0] for write in in_flight} & written
     assert overwritten
-    assert overwritten <= {read.value[0] for read in workload.read_back()}
+    assert overwritten <= {read.value[0] for read in workload.part(AroundFaults).read_back()}
 
 
 def test_the_last_writes_before_a_fault_are_read_back_even_without_an_acknowledgement():
     """A read may have seen one of them, so a crash must not lose it."""
     workload = KeyValueWorkload(KeyValueOptions(), NODES, {})
-    keys = {write.value[0] for write in workload.last_writes(4, Random(1))}
-    assert keys == {read.value[0] for read in workload.read_back()}
+    keys = {write.value[0] for write in workload.part(AroundFaults).last_writes(4, Random(1))}
+    assert keys == {read.value[0] for read in workload.part(AroundFaults).read_back()}
 
 
 @pytest.mark.parametrize("longest", [1, 4, 100])
 def test_each_key_is_read_back_in_a_transaction_no_longer_than_those_of_the_load(longest):
     workload = TxnListAppend(TxnOptions(keys=7, longest=longest), NODES, {})
     for _ in range(10):
-        for write in workload.last_writes(3, Random(1)):
+        for write in workload.part(AroundFaults).last_writes(3, Random(1)):
             workload.outcome(write, {"txn": write.value})
-        workload.canaries.saw_change()
-    assert len(workload.canaries.keys) == 30
+        workload.part(AroundFaults).canaries.saw_change()
+    assert len(workload.part(AroundFaults).canaries.keys) == 30
 
-    for reads, key_count in ((workload.final(), 37), (workload.read_back(), 30)):
+    for reads, key_count in ((workload.final(), 37), (workload.part(AroundFaults).read_back(), 30)):
         assert max(len(read.value) for read in reads) <= longest
-        pairs = {(read.node, key) for read in reads for key in workload.keys_of(read)}
+        pairs = {(read.node, key) for read in reads for key in workload.part(Probing).keys_of(read)}
         assert len(pairs) == len(NODES) * key_count

@@ -7,6 +7,10 @@ from random import Random
 import pytest
 from msgspec.structs import replace
 
+from chaosctl.runner.workloads.parts.around_faults import AroundFaults
+from chaosctl.runner.workloads.parts.probing import Probing
+from chaosctl.runner.workloads.parts.repeated_writes import RepeatedWrites
+from chaosctl.runner.workloads.parts.scripts import Scripts
 from chaosctl.runner.workloads.records import Records, RecordsOptions
 from chaosctl.runner.workloads.workload import Outcome
 
@@ -60,12 +64,12 @@ class Referee:
         if kind == "ok":
             self.created.add(name)
             acknowledge(self.workload, invocation)
-            self.send(self.workload.follow_up(invocation, self.random.choice(NODES)))
+            self.send(self.workload.part(Probing).follow_up(invocation, self.random.choice(NODES)))
             return
         if invocation.f == "delete" and kind == "fail":
             self.deleted.remove(name)
         self.workload.observe(invocation, Outcome(kind, error=["timeout"]))
-        if retry := self.workload.retry(invocation):
+        if retry := self.workload.part(RepeatedWrites).retry(invocation):
             self.send(replace(retry, retries=retry.retries + 1))
 
     def play(self, rounds=300):
@@ -73,11 +77,15 @@ class Referee:
         for number in range(rounds):
             load = workload.next(0, random)
             self.send(load)
-            self.send(workload.twin(load, random))
-            for probe in random.choice((workload.race, workload.last_writes))(4, random) if number % 3 == 0 else ():
+            self.send(workload.part(RepeatedWrites).twin(load, random))
+            for probe in (
+                random.choice((workload.part(AroundFaults).race, workload.part(AroundFaults).last_writes))(4, random)
+                if number % 3 == 0
+                else ()
+            ):
                 self.send(probe)
             if number % 20 == 0:
-                workload.saw_fault(is_start=number % 40 == 0)
+                workload.part(AroundFaults).saw_fault(is_start=number % 40 == 0)
             while len(self.in_flight) > 3:
                 self.end_one()
         return self
@@ -107,26 +115,26 @@ def test_after_a_fault_each_node_gets_old_new_overwritten_and_indeterminate_writ
     oldest, *_, deleted, newest = [acknowledge(workload, workload.create()) for _ in range(100)]
     overwritten, _latest = [acknowledge(workload, workload.update(newest.value[0])) for _ in range(2)]
     in_doubt = workload.create()
-    workload.saw_fault(is_start=True)
+    workload.part(AroundFaults).saw_fault(is_start=True)
     workload.observe(in_doubt, Outcome("info", error=["connection-broken"]))
     acknowledge(workload, workload.delete(deleted.value[0]))
-    workload.saw_fault(is_start=False)
+    workload.part(AroundFaults).saw_fault(is_start=False)
 
     for node in NODES:
-        repeats = list(iter(lambda node=node: workload.follow_up(workload.read(1), node), None))
+        repeats = list(iter(lambda node=node: workload.part(Probing).follow_up(workload.read(1), node), None))
         assert all(write in repeats for write in (oldest, newest, overwritten, in_doubt))
         assert deleted not in repeats
-    assert workload.follow_up(overwritten, "n1") == workload.read(newest.value[0])
+    assert workload.part(Probing).follow_up(overwritten, "n1") == workload.read(newest.value[0])
 
 
 def test_each_node_deletes_old_records_of_its_own_when_a_fault_starts():
     workload = records()
     names = [acknowledge(workload, workload.create()).value[0] for _ in range(20)]
-    workload.saw_fault(is_start=True)
+    workload.part(AroundFaults).saw_fault(is_start=True)
     deleted = set()
     for node in NODES:
         probes = [workload.read(1)]
-        while probe := workload.follow_up(probes[-1], node):
+        while probe := workload.part(Probing).follow_up(probes[-1], node):
             probes.append(acknowledge(workload, probe))
         assert [each.f for each in probes[1:]] == ["read", "delete"] * 2
         deleted.update(each.value[0] for each in probes if each.f == "delete")
@@ -139,13 +147,17 @@ def test_after_a_fault_clients_delete_only_the_records_that_a_read_has_found(see
     names = [acknowledge(workload, workload.create()).value[0] for _ in range(30)]
     values = dict(zip(names, cycle([None, names[-1] + 1000, "own"])))  # Lost, replaced by another record, and kept.
     early_reads = [workload.read(name) for name in names]
-    workload.saw_fault(is_start=True)
+    workload.part(AroundFaults).saw_fault(is_start=True)
     for read in early_reads:
         acknowledge(workload, read)
 
     deleted = set()
     for _ in range(100):
-        operations = [workload.next(0, random), *workload.race(4, random), *workload.last_writes(3, random)]
+        operations = [
+            workload.next(0, random),
+            *workload.part(AroundFaults).race(4, random),
+            *workload.part(AroundFaults).last_writes(3, random),
+        ]
         for operation in operations:
             name = operation.value[0]
             if operation.f == "create":
@@ -153,22 +165,26 @@ def test_after_a_fault_clients_delete_only_the_records_that_a_read_has_found(see
             acknowledge(workload, operation, value=name if values[name] == "own" else values[name])
             if operation.f == "delete":
                 deleted.add(name)
-            operations += filter(None, [workload.follow_up(operation, "n1")])
+            operations += filter(None, [workload.part(Probing).follow_up(operation, "n1")])
     assert {values[name] for name in deleted} == {"own"}
 
 
 def test_a_write_is_retried_as_often_as_the_file_says():
     workload = records(retried=("create",), create_retries=2)
     create = workload.create()
-    assert [bool(workload.retry(replace(create, retries=count))) for count in range(3)] == [True, True, False]
+    assert [bool(workload.part(RepeatedWrites).retry(replace(create, retries=count))) for count in range(3)] == [
+        True,
+        True,
+        False,
+    ]
 
 
 def test_a_script_cannot_break_the_rules():
     workload = records()
 
     def is_sent(f, value, outcome="ok"):
-        step = workload.scripted(f, value)
-        if workload.admit_scripted(step):
+        step = workload.part(Scripts).scripted(f, value)
+        if workload.part(Scripts).admit_scripted(step):
             workload.observe(step, Outcome("fail", error=["not-sent"]))
             return False
         workload.observe(step, Outcome(outcome, [*step.value, "a"]))
@@ -193,23 +209,23 @@ def test_a_script_cannot_break_the_rules():
 def test_a_script_writes_a_value_again_only_as_a_promised_retry(options, first_outcome, second, is_sent):
     workload = records(**options)
     for value, outcome in ((1, "ok"), (2, first_outcome)):
-        create = workload.scripted("create", value)
-        assert not workload.admit_scripted(create)
+        create = workload.part(Scripts).scripted("create", value)
+        assert not workload.part(Scripts).admit_scripted(create)
         workload.observe(create, Outcome(outcome, [value, value, f"id-{value}"]))
-    assert (workload.admit_scripted(workload.scripted(*second)) == "") == is_sent
+    assert (workload.part(Scripts).admit_scripted(workload.part(Scripts).scripted(*second)) == "") == is_sent
 
 
 def test_a_repeated_create_gets_one_read_and_no_second_read_back():
     workload = records(sends=("create", "read"), retried=("create",), create_retries=2)
     create = acknowledge(workload, workload.create())
-    assert len(workload.read_back()) == len(NODES)
+    assert len(workload.part(AroundFaults).read_back()) == len(NODES)
 
-    workload.saw_fault(is_start=True)
-    repeat = acknowledge(workload, workload.follow_up(create, "n1"))
+    workload.part(AroundFaults).saw_fault(is_start=True)
+    repeat = acknowledge(workload, workload.part(Probing).follow_up(create, "n1"))
 
     assert (repeat.f, repeat.value) == ("create", create.value)
-    assert workload.follow_up(repeat, "n1").f == "read"
-    assert not workload.read_back()
+    assert workload.part(Probing).follow_up(repeat, "n1").f == "read"
+    assert not workload.part(AroundFaults).read_back()
 
 
 def test_only_the_reads_of_all_records_reach_an_untouched_one():
@@ -217,7 +233,7 @@ def test_only_the_reads_of_all_records_reach_an_untouched_one():
     name = acknowledge(workload, workload.create_untouched()).value[0]
     acknowledge(workload, workload.read(name))
     for _ in range(100):
-        for invocation in (workload.next(0, random), *workload.last_writes(3, random)):
+        for invocation in (workload.next(0, random), *workload.part(AroundFaults).last_writes(3, random)):
             assert acknowledge(workload, invocation).value[0] != name
     assert name in workload.take_all_names()
     assert [name, None] in [read.value for read in workload.final()]

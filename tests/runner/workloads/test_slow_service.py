@@ -14,6 +14,7 @@ from chaosctl.recording.calls import calls_of, workload_calls
 from chaosctl.recording.records import NOT_SENT
 from chaosctl.runner.subjects.deployment import Deployment
 from chaosctl.runner.workloads.pacer import MAX_IN_FLIGHT
+from chaosctl.runner.workloads.parts.around_faults import AroundFaults
 from chaosctl.support.units import NS_PER_S
 
 NOTES = f"""
@@ -94,7 +95,7 @@ def test_a_record_that_stays_unreadable_is_an_outage_and_no_lack_of_time(simulat
 
 def test_probes_wait_for_a_place_and_are_all_sent(simulate, after_one_second):
     async def flood(recovery):
-        for read in recovery.workload.read_back():
+        for read in recovery.workload.part(AroundFaults).read_back():
             recovery.clients.send_probe(read, "n1")
         await recovery.clients.finish_probes()
 

@@ -18,6 +18,7 @@ from chaosctl.experiment.model import Experiment
 from chaosctl.recording.files.verdict_document import CheckResult, Verdict, VerdictDocument
 from chaosctl.reports.searches.shrink_screen import shrink_screen
 from chaosctl.runner.catalogue import catalogue
+from chaosctl.runner.workloads.parts.scripts import Scripts
 from chaosctl.search.shrink import Budget, ShrinkResult, save, shrink
 from chaosctl.search.shrink.real_system import CONFIRMATION_RUNS
 from chaosctl.support.errors import BadInput
@@ -241,7 +242,7 @@ def test_every_operation_of_a_history_can_be_scripted(simulate, experiment: str)
     original = simulate(experiment, overrides=short)
     steps = []
     for number, row in enumerate(sent(original)):
-        value = original.finished.plan.workload.script_value(row.f, row.value)
+        value = original.finished.plan.workload.part(Scripts).script_value(row.f, row.value)
         steps.append({"at": f"{number}ms", "node": row.node, "f": row.f} | ({} if value is None else {"value": value}))
     scripted = simulate(experiment, overrides=[*short, with_script(*steps)])
 

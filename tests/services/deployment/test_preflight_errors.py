@@ -5,6 +5,7 @@ from random import Random
 
 import pytest
 
+from chaosctl.runner.workloads.parts.probing import Probing
 from chaosctl.runner.workloads.records import FIRST_VALUE
 from chaosctl.services.deployment.old_data import FIRST_VALUES
 from chaosctl.support.errors import RunError
@@ -84,7 +85,7 @@ def test_seeded_rows_are_no_old_data_and_no_client_sends_their_values(service, k
     seeded = first + FIRST_VALUES
     workload, _history = run_preflight(service, Rows(["demo", True, 7.5, -1, None, seeded]), file_of(kind))
     write = "create" if kind == "records" else "add"
-    requests = (workload.request(workload.probe_write(write, Random(1))) for _ in range(FIRST_VALUES))
+    requests = (workload.request(workload.part(Probing).probe_write(write, Random(1))) for _ in range(FIRST_VALUES))
     sent = {request.get("value", request.get("element")) for request in requests}
     assert {seeded - 1, seeded, seeded + 1} - sent == {seeded}
 

@@ -50,7 +50,8 @@ def test_races_never_wait_and_last_writes_only_if_the_load_leaves_room(is_load_l
     async def run():
         clock = Clock()
         clients = LimitedClients(clock)
-        workload = SimpleNamespace(nodes=["n1"], race=lambda *_: ["write"], last_writes=lambda *_: ["write"])
+        around_faults = SimpleNamespace(race=lambda *_: ["write"], last_writes=lambda *_: ["write"])
+        workload = SimpleNamespace(nodes=["n1"], part=lambda _kind: around_faults)
         parts = {"experiment": None, "members": None, "recovery_timeout_ns": 0}
         load = StepLoad(SimpleNamespace(workload=workload, clients=clients, clock=clock, **parts), Random(1))
         await load.race_then_wait(2 * NS_PER_S)

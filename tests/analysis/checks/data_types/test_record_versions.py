@@ -19,6 +19,10 @@ from chaosctl.node.messages import ErrorCode
 from chaosctl.recording.calls import calls_of
 from chaosctl.recording.record_versions import VersionedValue
 from chaosctl.runner.workloads.operation_log import OperationLog, Sender, outcome_of
+from chaosctl.runner.workloads.parts.around_faults import AroundFaults
+from chaosctl.runner.workloads.parts.probing import Probing
+from chaosctl.runner.workloads.parts.repeated_writes import RepeatedWrites
+from chaosctl.runner.workloads.parts.scripts import Scripts
 from chaosctl.runner.workloads.records import Records, RecordsOptions
 from chaosctl.runner.workloads.workload import Outcome
 from tests.analysis.checks.recording_builder import RecordingBuilder
@@ -89,12 +93,16 @@ class Run:
         workload, random = self.workload, self.random
         for number in range(60):
             load = workload.next(0, random)
-            self.send(load, workload.twin(load, random))
+            self.send(load, workload.part(RepeatedWrites).twin(load, random))
             if number % 4 == 0:
-                self.send(*random.choice((workload.race, workload.last_writes))(4, random))
-                self.send(workload.probe_write("update", random))
+                self.send(
+                    *random.choice((workload.part(AroundFaults).race, workload.part(AroundFaults).last_writes))(
+                        4, random
+                    )
+                )
+                self.send(workload.part(Probing).probe_write("update", random))
             if number % 25 == 24:
-                workload.saw_fault(is_start=True)
+                workload.part(AroundFaults).saw_fault(is_start=True)
             self.finish(may_remain=2)
         self.finish(may_remain=0)
         return self
@@ -120,8 +128,8 @@ class Run:
         def end(outcome):
             self.workload.observe(invocation, outcome)
             if self.log.record_outcome(sender, node, invocation, outcome).is_result:
-                self.send(self.workload.follow_up(invocation, node))
-            elif retry := self.workload.retry(invocation):
+                self.send(self.workload.part(Probing).follow_up(invocation, node))
+            elif retry := self.workload.part(RepeatedWrites).retry(invocation):
                 self.send(replace(retry, retries=retry.retries + 1))
 
         if mishap == 0:
@@ -202,7 +210,7 @@ def test_each_lost_update_is_counted(bug):
 def test_the_step_without_a_fault_races_updates_through_different_nodes():
     run = Run(Store(Random(1)))
     races = 0
-    for group in run.workload.opening(4, run.random):
+    for group in run.workload.part(AroundFaults).first_groups(4, run.random):
         races += {each.node for each in group if each.f == "update"} == set(NODES)
         run.send(*group)
         run.finish(may_remain=0)
@@ -213,8 +221,8 @@ def test_a_step_of_a_script_sends_the_version_of_an_earlier_read():
     run = Run(Store(Random(1)))
     sent = []
     for step in [("create", 1), ("update", [1, 2]), ("read", 1), ("update", [1, 3]), ("update", [1, 4])]:
-        invocation = run.workload.scripted(*step)
-        if not run.workload.admit_scripted(invocation):
+        invocation = run.workload.part(Scripts).scripted(*step)
+        if not run.workload.part(Scripts).admit_scripted(invocation):
             run.send(invocation)
             run.finish(may_remain=0)
             sent.append((invocation.value[1], run.rows[-1].type))
