@@ -8,10 +8,10 @@ import signal
 import sys
 import tomllib
 from collections import Counter
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import chdir
 from dataclasses import dataclass, replace
-from functools import cache
+from functools import cache, partial
 from itertools import count, groupby
 from pathlib import Path
 
@@ -21,6 +21,7 @@ from hypothesis import HealthCheck, settings
 from hypothesis.internal.conjecture import providers
 
 from chaosctl.analysis.verdict.checking import judge_check
+from chaosctl.cli.app import LazyCommandGroup
 from chaosctl.cli.running import run_one
 from chaosctl.experiment.library import REVIEW_FOLDER
 from chaosctl.experiment.load import load
@@ -60,6 +61,10 @@ settings.load_profile("any-machine")  # No test may fail because of a busy machi
 # Hypothesis also draws the constants in whichever of our modules are loaded, and has no setting against that. The
 # examples of a test would then depend on the tests that ran before it, and on any edit.
 providers._get_local_constants = lambda: providers._local_constants  # It stays empty.
+
+# A user builds one command in a process, but the tests call thousands, and building one often costs more than its work.
+_build_command = cache(partial(LazyCommandGroup.get_command, None, None))
+LazyCommandGroup.get_command = lambda _group, _context, name: _build_command(name)
 
 SHIPPED_PATTERNS = tuple(name for name, place in PATTERNS.items() if place.startswith("chaosctl."))
 """The built-in patterns, without those that tests register."""
@@ -109,7 +114,9 @@ def pytest_collection():
 @pytest.hookimpl(tryfirst=True)  # xdist reads the groups in a hook of its own.
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Set the order of the tests, and the groups that xdist gives to one worker."""
-    if config.option.markexpr.startswith("conformance"):
+    if config.option.markexpr.startswith("not thorough"):
+        items.sort(key=lambda item: not item.get_closest_marker("processes"))  # The quick tests have no workers.
+    elif config.option.markexpr.startswith("conformance"):
         _group_by_experiment(items)
         _spread_evenly(items)
     else:
@@ -122,10 +129,10 @@ def _group_by_file(items: list[pytest.Item]) -> None:
     Tests with processes mostly wait, so they start first, and the others use the cores meanwhile. The quick tests come
     last, so that all workers end together.
     """
+    group_of = cache(lambda path, kind: pytest.mark.xdist_group(f"{path.relative_to(HERE)}-{kind}"))
     for item in items:
         if not item.get_closest_marker("xdist_group"):
-            kind = "processes" if item.get_closest_marker("processes") else "others"
-            item.add_marker(pytest.mark.xdist_group(f"{item.path.relative_to(HERE)}-{kind}"))
+            item.add_marker(group_of(item.path, "processes" if item.get_closest_marker("processes") else "others"))
     items.sort(key=lambda item: [not item.get_closest_marker(name) for name in ("processes", "thorough")])
 
 
@@ -150,7 +157,7 @@ def _spread_evenly(items: list[pytest.Item]) -> None:
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:
-    machine.start_measuring()
+    machine.start_measuring_unless_recent()
     if sys.platform != "linux" and item.get_closest_marker("linux"):
         pytest.skip("needs Linux")
 
@@ -352,16 +359,6 @@ def on_processes(tmp_path: Path) -> Callable[..., Run]:
     return run
 
 
-@pytest.fixture(autouse=True)
-def _short_garbage_collections():
-    """Hide pytest's many objects from the collector.
-
-    A pass over them would stall a run in real time, and take longer than most simulations, which each end with one.
-    """
-    gc.collect()  # Frozen garbage would stay for ever.
-    gc.freeze()
-
-
 @pytest.fixture(autouse=True, scope="session")
 def _nothing_is_written_to_the_checkout_or_the_home_folder(tmp_path_factory):
     """Fail the last test if the checkout has gained a file. Fixtures that outlive a test get a working folder too."""
@@ -382,28 +379,32 @@ def _paths_in_checkout() -> set[Path]:
     return paths
 
 
-_folder_numbers = count()
-
-
-@pytest.fixture
-def tmp_path(request, tmp_path_factory) -> Path:
-    """Like pytest's own, which lists the folders of all earlier tests to find a free number."""
-    name = re.sub(r"\W", "_", request.node.name)[:26]
-    return tmp_path_factory.mktemp(f"{name}-{next(_folder_numbers)}", numbered=False)
-
-
 @pytest.fixture(autouse=True, scope="session")
 def _python_of_the_tests_comes_first():
     """Let planted programs and examples find the `python3` that has the drivers, even if it is not activated."""
     os.environ["PATH"] = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
 
 
-@pytest.fixture(autouse=True)
-def _each_test_works_in_its_own_folder(tmp_path, monkeypatch):
-    monkeypatch.chdir(tmp_path)
+_folder_numbers = count()
 
 
 @pytest.fixture(autouse=True)
-def _own_code_stays_in_its_test():
-    yield
-    UserCode().activate()
+def tmp_path(tmp_path_factory) -> Iterator[Path]:
+    """Isolate a test: it works in a folder of its own, and the user code that it activates ends with it.
+
+    This is the only fixture that runs for every test, because each one costs as much as a small test. It replaces
+    pytest's `tmp_path`, which lists the folders of all earlier tests to find a free number.
+    """
+    name = re.sub(r"\W", "_", os.environ["PYTEST_CURRENT_TEST"].partition("::")[2])[:26]
+    folder = tmp_path_factory.getbasetemp() / f"{name}-{next(_folder_numbers)}"
+    folder.mkdir(mode=0o700)
+    _hide_old_objects_from_the_collector()
+    with chdir(folder):
+        yield folder
+        UserCode().activate()
+
+
+def _hide_old_objects_from_the_collector() -> None:
+    """A pass over pytest's many objects would stall a run in real time, and take longer than most simulations."""
+    gc.collect()  # Frozen garbage would stay for ever.
+    gc.freeze()

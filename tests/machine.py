@@ -12,12 +12,21 @@ from pathlib import Path
 BUSY_SHARE = 0.02
 """For this share of a test, processes must have waited. It is low, because one wait of 0.1 s can spoil a run of 5 s."""
 
+RECENT_S = 0.05
+"""A measurement may begin this long before its test. That is a choice: far less than a run in real time takes."""
+
 _start = {"clock_s": 0.0, "waited_s": 0.0}
 
 
 def start_measuring() -> None:
-    """Forget the waits so far. conftest.py calls this before each test and its fixtures."""
+    """Forget the waits so far."""
     _start.update(clock_s=time.monotonic(), waited_s=waited_s() or 0.0)
+
+
+def start_measuring_unless_recent() -> None:
+    """conftest.py calls this before each test and its fixtures. Asking the kernel takes as long as a small test."""
+    if time.monotonic() - _start["clock_s"] > RECENT_S:
+        start_measuring()
 
 
 def was_busy() -> bool:

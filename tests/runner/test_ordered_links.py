@@ -98,7 +98,7 @@ def declare_order():
 
 
 @pytest.fixture(autouse=True)
-def _own_files(_each_test_works_in_its_own_folder):
+def _own_files():
     Path("counter.py").write_text(PATTERN)
     Path("rising.py").write_text(CHECK)
     Path("counter.toml").write_text(FILE)
