@@ -82,6 +82,7 @@ def file_with(*trials):
     return "\n".join([f'application = "{SHOP}"', "trials = [", *tables, "]"])
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize("kind", TRIALS)
 def test_each_kind_survives_a_regression_test_a_saved_run_and_a_record(kind):
     text = file_with((kind, f'{KEYS[kind]}, name = "a", count = 2'))
@@ -177,6 +178,7 @@ def test_a_pattern_or_a_service_has_no_trials(system, value):
         load(f"trials = {value}\n{system}", catalogue())
 
 
+@pytest.mark.thorough
 def test_validate_lists_the_trials():
     Path("two.toml").write_text(file_with(*[("crash", KEYS["crash"])] * 2))
     output = CliRunner().invoke(app, ["validate", "two.toml"]).stdout

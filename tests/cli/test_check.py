@@ -194,6 +194,7 @@ def test_operations_that_fit_no_model_get_a_suggestion(check, operation, message
 # Each data type, with histories that must pass and histories that must not.
 
 
+@pytest.mark.rows(quick=13)
 @pytest.mark.parametrize(
     ("rows", "options", "code"),
     [
@@ -237,6 +238,7 @@ COUNTER_BOUNDS = ["--check", "counter-bounds"]
 BANK_TRANSFER = ['1 read null = {"a":50,"b":50}', '0 transfer {"from":"a","to":"b","amount":5}']
 
 
+@pytest.mark.rows(quick=11)
 @pytest.mark.parametrize(
     ("rows", "options", "code"),
     [

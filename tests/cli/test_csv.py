@@ -21,6 +21,7 @@ def rows_of(command):
     return list(csv.DictReader(chaosctl(f"{command} --csv").stdout.splitlines()))
 
 
+@pytest.mark.thorough
 @pytest.mark.processes
 def test_report_and_sweep_agree_with_the_recorded_metrics():
     write({"it.toml": ENDLESS_OUTAGE})

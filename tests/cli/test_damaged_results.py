@@ -56,6 +56,7 @@ def test_a_run_that_passed_does_not_pass_with_a_file_that_is_cut_foreign_or_lost
     assert "PASS" in stdout_of(f"check {run}")
 
 
+@pytest.mark.thorough
 def test_the_digests_are_those_of_sha256sum_and_hold_in_a_copy():
     copy = shutil.copytree(record(), Path("download"))
     digests = json.loads((copy / "digests.json").read_text())
@@ -64,6 +65,7 @@ def test_the_digests_are_those_of_sha256sum_and_hold_in_a_copy():
     assert "differs" not in stdout_of(f"check {copy}", ExitCode.REGRESSED)
 
 
+@pytest.mark.thorough
 def test_the_advice_for_a_foreign_verdict_brings_back_the_true_one():
     passed, run = record(LENIENT, ExitCode.PASSED), record()
     shutil.copy(passed / "verdict.json", run)

@@ -81,6 +81,7 @@ def test_the_bug_is_found_shrunk_and_keeps_ci_red_until_it_is_fixed(repository, 
         assert (chaosctl.run("shrunk.toml", simulate=True).verdict == "fail") == (code == BUGGY_IDS)
 
 
+@pytest.mark.thorough
 def test_python_examples_pass_with_the_fixed_pattern(repository):
     (repository / "ids.py").write_text(FIXED_IDS)
     examples = runpy.run_path(str(repository / "test_ids.py"))

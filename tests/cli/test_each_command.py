@@ -63,6 +63,7 @@ def test_a_pattern_passes_on_real_processes(on_processes):
     assert run.as_expected, run.why
 
 
+@pytest.mark.thorough
 @pytest.mark.processes
 def test_node_answers_the_init_of_maelstrom():
     body = {"type": "init", "msg_id": 1, "node_id": "n1", "node_ids": ["n1"]}

@@ -48,6 +48,7 @@ def cells_of(name, screen):
     return re.search(rf"(?m)^  {name} +(\S+)", screen)[1]
 
 
+@pytest.mark.thorough
 def test_each_run_has_a_row_with_its_time_commit_seed_verdict_and_changed_keys():
     plant(run_on(0), commit="a" * 40)
     plant(run_on(1, options="--seed 5 --set workload.rate=40"), commit="a" * 40)
@@ -78,6 +79,7 @@ def test_each_run_has_a_row_with_its_time_commit_seed_verdict_and_changed_keys()
     assert str(folder_of(2)) in screen
 
 
+@pytest.mark.thorough
 def test_a_run_that_a_search_has_recorded_is_listed_but_is_no_edit():
     run_on(0)
     (run_on(1, TOO_SLOW) / "origin.json").unlink()
@@ -86,6 +88,7 @@ def test_a_run_that_a_search_has_recorded_is_listed_but_is_no_edit():
     assert [(row["verdict"], row["changed_keys"]) for row in rows()] == [("pass", []), ("fail", []), ("pass", [])]
 
 
+@pytest.mark.thorough
 def test_bounds_stay_bounds():
     plant(run_on(0), downtime={"value": 0.3, "extra": {"bounds": [0.2, 0.4]}})
     plant(run_on(1), downtime={"value": 2, "extra": {"at_least": True}})
@@ -97,11 +100,11 @@ def test_bounds_stay_bounds():
     assert (page.count('class="range"'), page.count('class="at-least"')) == (1, 1)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("day", "file"), [(0, "run.json"), (1, "run.json"), (0, "verdict.json"), (1, "metrics.json"), (0, "digests.json")]
 )
 @pytest.mark.parametrize("damage", [Path.unlink, lambda path: path.write_text("[")], ids=["lost", "cut"])
-@pytest.mark.rows(quick=2)
 def test_a_damaged_run_is_named_and_is_no_pass(day, file, damage):
     shutil.copytree(run_on(0), folder_of(1))
     damage(folder_of(day) / file)
@@ -111,6 +114,7 @@ def test_a_damaged_run_is_named_and_is_no_pass(day, file, damage):
     assert f"{folder_of(day).name}: " in stdout_of("report --history good")
 
 
+@pytest.mark.thorough
 def test_a_changed_log_takes_the_pass_from_the_newest_run_as_in_its_report():
     shutil.copytree(run_on(0), folder_of(1))
     for day in (0, 1):
@@ -149,6 +153,7 @@ def test_deleting_a_run_of_the_last_command_breaks_no_report(deleted):
     assert len(rows()) == (1 if deleted == "good" else 2)
 
 
+@pytest.mark.thorough
 def test_the_csv_of_a_name_has_only_its_newest_run_and_points_out_other_failures():
     run_on(0, TOO_SLOW, "--seed 2")
     newest = run_on(1)

@@ -149,7 +149,7 @@ def test_a_textbook_term_leads_to_its_experiment(term, experiment):
     assert "raft-election/" not in search_results
 
 
-@pytest.mark.rows(quick=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize("word", ["fauls", "fault"])
 def test_misspelt_kind_gets_a_suggestion(word):
     error = run_list(word).exception
@@ -157,6 +157,7 @@ def test_misspelt_kind_gets_a_suggestion(word):
     assert 'Did you mean "faults"?' in str(error)
 
 
+@pytest.mark.thorough
 def test_short_name_of_a_system_gets_the_whole_one():
     assert 'Did you mean "postgresql"?' in str(run_list("postgres").exception)
 

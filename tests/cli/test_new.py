@@ -67,6 +67,7 @@ def test_invalid_name_is_rejected(name, pattern, hint, run_new):
     assert hint in str(result.exception)
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize("example", ["records", "service", "release", "application", "pattern"])
 def test_an_example_has_a_program_and_valid_experiments(example, run_new, tmp_path):
     experiments = re.findall(r"[\w-]+\.toml", run_new(example).stdout)

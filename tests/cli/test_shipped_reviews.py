@@ -11,6 +11,7 @@ from tests.cli.commands import chaosctl, run_chaosctl
 REVIEWS = [name for name in library.built_in_names() if library.is_review(name)]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("name", "file"), [("review", "store.toml"), ("review/checkout", "checkout.toml")])
 def test_new_writes_a_valid_review_and_names_the_command_that_runs_it(name, file):
     assert f"chaosctl compare {file}" in run_chaosctl(f"new {name}")
@@ -18,6 +19,7 @@ def test_new_writes_a_valid_review_and_names_the_command_that_runs_it(name, file
     run_chaosctl(f"validate {file}")
 
 
+@pytest.mark.thorough
 def test_a_run_of_a_folder_skips_a_review_and_says_so_but_validate_reads_it():
     run_chaosctl("new review/checkout")
     run_chaosctl("new single/crash")

@@ -175,6 +175,7 @@ def test_kill_has_quick_restarts_and_a_long_outage():
     assert downtimes[-1].low > 10 - 7.75, "the outage must last beyond the end of the window"
 
 
+@pytest.mark.rows(quick=10)
 @pytest.mark.parametrize(
     ("words", "message"),
     [

@@ -66,6 +66,7 @@ def test_no_report_of_an_interrupted_run_blames_its_file(expect):
     assert "was interrupted" in str(chaosctl("replay a").exception)
 
 
+@pytest.mark.thorough
 def test_an_interrupted_replay_reports_no_difference(request):
     write({"good.toml": PASSING_EXPERIMENT})
     chaosctl("run --simulate -q good.toml")
@@ -74,6 +75,7 @@ def test_an_interrupted_replay_reports_no_difference(request):
     assert (result.exit_code, result.stdout) == (130, "")
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("finished", [0, 1])
 @pytest.mark.parametrize("command", ["sweep --time 1h", "compare --vary workload.rate=20,30"])
 def test_an_interrupted_search_claims_only_the_seeds_that_it_ran(command, finished, monkeypatch):

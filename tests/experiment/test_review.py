@@ -58,6 +58,7 @@ def test_an_override_wins_over_every_design_unless_it_names_one():
     assert review.faults[1].per_year == 9
 
 
+@pytest.mark.rows(quick=5)
 @pytest.mark.parametrize(
     ("old", "new", "line", "words"),
     [

@@ -118,6 +118,7 @@ MEANINGS = [
 ]
 
 
+@pytest.mark.rows(quick=6)
 @pytest.mark.parametrize(("guess", "meaning"), MEANINGS, ids=range(len(MEANINGS)))
 def test_the_hints_lead_to_the_experiment_that_was_meant(guess, meaning):
     assert dump(follow(guess)) == dump(load(meaning, catalogue()))

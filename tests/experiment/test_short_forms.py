@@ -76,6 +76,7 @@ def test_each_takes_the_nodes_in_turn_and_then_stops(simulate):
     assert targets_of(simulate(file("quorum-register", faults), seed=1)) == [["n1"], ["n2"], ["n3"]]
 
 
+@pytest.mark.thorough
 def test_backup_is_the_other_copy_before_and_after_a_failover(simulate):
     faults = """faults = [
       { kind = "crash", target = "primary", at = "200ms", duration = "200ms" },

@@ -63,6 +63,7 @@ def overlap(first, second):
     return min(first[1], second[1]) - max(first[0], second[0])
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("late_s", [0, 0.004])
 def test_faults_that_the_file_keeps_apart_stay_apart_and_the_others_overlap(late_s):
     slack_s = 20 * late_s
@@ -77,6 +78,7 @@ def test_faults_that_the_file_keeps_apart_stay_apart_and_the_others_overlap(late
                 assert overlap(is_in_force(run, first), is_in_force(run, second)) >= in_file_s - slack_s, seed
 
 
+@pytest.mark.thorough
 def test_each_fault_is_in_force_for_its_duration_and_longer_only_for_an_overlap():
     for seed in range(SEEDS):
         faults = draw_faults(Random(seed))

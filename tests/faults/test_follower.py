@@ -16,6 +16,7 @@ faults = [{{ kind = "crash", target = {target}, at = "500ms", restart_after = "1
 """
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     ("pattern", "nodes", "target", "crashed"),
     [

@@ -24,6 +24,7 @@ def test_every_kind_is_registered_and_documented(kind: str) -> None:
     assert model.__doc__
 
 
+@pytest.mark.rows(quick=10)
 @pytest.mark.parametrize(
     ("kind", "keys", "message"),
     [

@@ -26,7 +26,7 @@ def write(at: str, key: int, value: int) -> Table:
     return {"at": at, "node": "n1", "f": "write", "value": [key, value]}
 
 
-@pytest.mark.rows(quick=4)
+@pytest.mark.rows(quick=2)
 @pytest.mark.parametrize("pattern", STORES)
 @pytest.mark.parametrize(
     ("at", "delay", "other_faults"),

@@ -149,6 +149,7 @@ WITHOUT_EFFECT = {
 }
 
 
+@pytest.mark.rows(quick=2)
 @pytest.mark.parametrize(("why", "commands"), WITHOUT_EFFECT.items(), ids=WITHOUT_EFFECT)
 def test_a_move_without_effect_is_refused(why, commands):
     game = game_after(*commands[:-1])
@@ -189,6 +190,7 @@ def test_a_simulation_that_begins_in_the_middle_of_a_move_still_catches_up(monke
         go_to(engine, 30_100)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("is_undone", [False, True])
 def test_a_game_ends_at_a_busy_loop_unless_its_move_is_undone(monkeypatch, is_undone):
     run_load = GameSimulation.run_load
@@ -213,6 +215,7 @@ def test_a_game_ends_at_a_busy_loop_unless_its_move_is_undone(monkeypatch, is_un
         assert engine.is_over != is_undone
 
 
+@pytest.mark.thorough
 def test_a_move_is_refused_until_a_client_was_served():
     with simulating("raft") as engine:
         go_to(engine, 0)
@@ -220,6 +223,7 @@ def test_a_move_is_refused_until_a_client_was_served():
             engine.move(PlayerCommand("crash", ["n1"]))
 
 
+@pytest.mark.thorough
 def test_the_game_of_a_users_pattern_is_saved_beside_it_and_overwrites_nothing():
     shutil.copytree(EXAMPLES / "chain", "chain")
     with simulating("chain/chain.py", "seed=1") as engine:  # A few other seeds hit the bug of this example.
@@ -375,6 +379,7 @@ NOTES = Pattern("notes", "", {"notes": Notes}, ("key-value",), ("linearizable",)
 """
 
 
+@pytest.mark.thorough
 def test_a_users_pattern_shows_what_is_not_on_disk_and_what_a_crash_leaves():
     def shown():
         items = engine.view().snapshots["n1"].items
@@ -424,6 +429,7 @@ def test_a_remedy_drops_the_options_of_the_mode_that_it_leaves():
     assert plan_of_costs(cured).experiment.system.options == {"failover": "manual"}
 
 
+@pytest.mark.thorough
 def test_a_broken_variant_is_cured_by_the_correct_protocol():
     with simulating("split-brain", "system.options.quorum=majority") as engine:
         assert remedies_of(engine.game) == {}

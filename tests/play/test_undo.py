@@ -30,7 +30,7 @@ def text_of_all_moves(engine):
     return game.file.text(10**10, game.tables(game.moves, engine.rows.faults))
 
 
-@pytest.mark.rows(quick=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize(("steps", "dropped"), CHANGES.values(), ids=CHANGES)
 def test_undo_brings_back_the_moves_that_a_change_has_dropped(steps, dropped):
     with simulating("paxos") as engine:
@@ -46,6 +46,7 @@ def test_undo_brings_back_the_moves_that_a_change_has_dropped(steps, dropped):
         assert text_of_all_moves(engine) == before
 
 
+@pytest.mark.thorough
 def test_undo_in_the_past_takes_back_one_move():
     with simulating("paxos") as engine:
         go_to(engine, 2000)
@@ -84,7 +85,7 @@ def test_an_armed_crash_ends_at_its_move_even_if_the_load_makes_it_strike_earlie
         assert 0 <= healed_ns - engine.game.moves[-1].time_ns < NS_PER_MS
 
 
-@pytest.mark.rows(quick=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize(("action", "status"), [("crash", "down"), ("pause", "paused")])
 def test_restart_restarts_only_the_chosen_nodes(action, status):
     with simulating("paxos") as engine:

@@ -4,6 +4,7 @@ import io
 from html import unescape
 from xml.etree.ElementTree import fromstring
 
+import pytest
 from rich.console import Console
 
 from chaosctl.reports.ci import junit, markdown
@@ -28,6 +29,7 @@ def whole_report(run) -> str:
     return output.getvalue()
 
 
+@pytest.mark.thorough
 def test_every_format_opens_with_the_node_that_is_still_affected_and_its_command(store):
     run = stored(store, GameDay().command(START, END, node="n2", failing=[END]).outage(1100, 10_000))
     _head, html = page.render(run).split('<div class="screen">')
@@ -44,6 +46,7 @@ def test_every_format_opens_with_the_node_that_is_still_affected_and_its_command
         assert """svc 'go on' n2 --token="${TOKEN}\"""" in opening
 
 
+@pytest.mark.thorough
 def test_an_end_that_needed_a_retry_is_trouble_with_its_times(store):
     screen = screen_of(stored(store, GameDay().command(START, END, RETRY, failing=[END]).outage(1100, 2000)))
     [trouble] = [text for label, text in screen.notes if label == "Trouble"]
@@ -52,6 +55,7 @@ def test_an_end_that_needed_a_retry_is_trouble_with_its_times(store):
     assert not screen.alerts
 
 
+@pytest.mark.thorough
 def test_a_pass_says_that_nothing_changed_and_does_not_guess_what_the_command_did(store):
     run = stored(store, GameDay().command(START, END, node="n2").load())
     assert "Nothing that chaosctl observes changed" in screen_text(screen_of(run))
@@ -60,6 +64,7 @@ def test_a_pass_says_that_nothing_changed_and_does_not_guess_what_the_command_di
     assert "TCP proxy" not in report
 
 
+@pytest.mark.thorough
 def test_a_fault_whose_start_failed_is_not_drawn(store):
     run = stored(store, GameDay().command(START, END, failing=[START]).load())
     assert [row.kind for row in screen_of(run).strip.rows] == ["requests"]
@@ -67,12 +72,14 @@ def test_a_fault_whose_start_failed_is_not_drawn(store):
     assert "runs for n1" not in whole_report(run)
 
 
+@pytest.mark.thorough
 def test_the_output_of_commands_is_reported_as_text(store):
     run = stored(store, GameDay().command(START, END, output="<b>[red]stopped\x1b[2J\nbye").outage(1100, 2000))
     assert r"<b>[red]stopped\x1b[2J" in whole_report(run)
     assert "&lt;b&gt;[red]stopped\\x1b[2J\nbye" in page.render(run)
 
 
+@pytest.mark.thorough
 def test_a_command_is_told_by_its_name_and_never_with_placeholders(store):
     run = stored(store, GameDay().command(START, END).outage(1100, 2000))
     assert screen_of(run).strip.rows[0].label == "stop n1 (leader)"

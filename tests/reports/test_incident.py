@@ -26,6 +26,7 @@ TWO_TRANSFERS = """workload.script = [
 AFTER_COMMIT = 'kind = "crash", target = "n1", when = { failpoint = "transaction-manager.send.commit:post" }'
 
 
+@pytest.mark.thorough
 def test_the_first_of_two_incidents_is_told_but_the_damage_is_that_of_both(proven):
     crashes = [f'{{ {AFTER_COMMIT}, at = "{at}", duration = "100ms" }}' for at in ("0ms", "500ms")]
     run = proven(experiment('pattern = "two-phase-commit", broken = "log-after-send"', *crashes, more=TWO_TRANSFERS))
@@ -65,6 +66,7 @@ def test_a_stall_that_outlasts_the_faults_ends_when_its_task_resumes(simulated):
     assert end.time_ns - start.time_ns == 1_000_000_000
 
 
+@pytest.mark.thorough
 def test_a_rejected_command_is_reported_with_its_reason(simulated):
     promote = '{ kind = "operator", command = "promote", target = "n1", at = "500ms" }'
     run = simulated(experiment('pattern = "primary-backup"', promote, more="workload.rate = 10"))

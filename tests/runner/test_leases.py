@@ -119,7 +119,8 @@ workload = {{ {load}, options.lease = "500ms" }}
     return run
 
 
-@pytest.mark.rows(quick=1, ci=4)
+@pytest.mark.thorough
+@pytest.mark.rows(ci=4)
 @pytest.mark.parametrize("seed", range(30))
 def test_a_lease_that_ends_on_time_passes_with_no_overrun(run_lock, seed):
     run = run_lock("CORRECT", ROUGH, seed=seed)
@@ -137,7 +138,7 @@ def test_a_lease_that_a_restart_renews_passes_and_shows_its_overrun(run_lock, lo
     assert renewed_by_s - 0.2 < run.metric("lease-overrun") < renewed_by_s + 0.05
 
 
-@pytest.mark.rows(quick=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("pattern", "faults"),
     [

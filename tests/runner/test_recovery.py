@@ -88,6 +88,7 @@ class Mine(System):
 """
 
 
+@pytest.mark.thorough
 @pytest.mark.rows(ci=1)
 @pytest.mark.parametrize(
     ("method", "message"),

@@ -81,7 +81,7 @@ AFTER_ONE_TIMEOUT = 1 - 0.5 / 2
 """The clients in asia use us, and need a timeout to notice that it has become unreachable."""
 
 
-@pytest.mark.rows(quick=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("fault", "shares"),
     [

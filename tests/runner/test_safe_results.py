@@ -128,7 +128,7 @@ def test_no_command_runs_code_that_a_run_folder_names(run_folder, tmp_path, syst
         assert not mark.exists(), command
 
 
-@pytest.mark.rows(quick=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize("name", ["history.jsonl", "run.json", "experiment.toml", ".", ".."])
 def test_no_command_reads_through_a_link(run_folder, tmp_path, name):
     original = (run_folder / name).resolve()

@@ -160,7 +160,7 @@ def test_an_option_without_an_effect_is_refused(arguments):
 # When it passes.
 
 
-@pytest.mark.rows(quick=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize(("unknown_count", "exit_code"), [(2, 0), (3, 4)])
 def test_passed_single_faults_do_not_make_up_for_unknown_seeds(workers, unknown_count, exit_code):
     workers.verdict_of = lambda job: "unknown" if job.swarm and job.seed < unknown_count else "pass"
@@ -270,6 +270,7 @@ def test_it_finds_a_bug_of_contention_from_a_file_that_names_only_the_pattern():
         assert explore("bare.toml --seeds 100")["exit_code"] == 1
 
 
+@pytest.mark.thorough
 def test_an_experiment_that_fails_without_faults_is_not_explored():
     with installed(next(mutant for mutant in MUTANTS if str(mutant) == "two-phase-commit.overdraws")):
         document = explore(shlex.quote(str(EXPERIMENTS["two-phase-commit/explore-doubled"])))

@@ -139,6 +139,7 @@ def test_crash_may_lose_a_term_that_a_follower_has_only_seen(simulate):
     assert simulate(text).verdict == "pass"
 
 
+@pytest.mark.thorough
 def test_outbid_leader_that_only_reads_does_not_wait_for_its_lease_for_ever(simulate):
     """A rival gets the promises, but never hears of them. No write follows that an acceptor could refuse."""
     text = """

@@ -99,7 +99,7 @@ def test_junit_has_the_verdict_and_the_thresholds_of_each_file_although_they_sha
     }
 
 
-@pytest.mark.rows(quick=2)
+@pytest.mark.thorough
 @pytest.mark.parametrize("problem", ["invalid file", "interrupt", "unknown"])
 def test_a_sweep_without_a_verdict_leaves_no_green_junit_file(problem, monkeypatch):
     write(OUTAGE)

@@ -63,6 +63,7 @@ def masked(monkeypatch):
     return mask
 
 
+@pytest.mark.thorough
 def test_generated_secrets_are_masked_whole_and_nothing_around_them(masked):
     for secret in generated_secrets():
         for spelling in spellings_of(secret):

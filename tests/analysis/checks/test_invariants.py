@@ -115,6 +115,7 @@ def test_the_name_of_an_option_does_not_excuse_a_violation(option):
     assert run().checks["rule"].result == "fail"
 
 
+@pytest.mark.thorough
 def test_an_old_run_is_held_against_a_new_invariant():
     write_toy(CUTS_ITS_LOG, invariants="()")
     folder = run(results="results").folder

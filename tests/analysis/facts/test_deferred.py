@@ -32,6 +32,7 @@ def read_while_awaited(service):
         service.read_finally(after_ms=RECOVERY_TIMEOUT_MS / 2)
 
 
+@pytest.mark.rows(quick=10)
 @pytest.mark.parametrize("seeds", SEEDS)
 @pytest.mark.parametrize(("workload", "promises"), KINDS)
 def test_a_service_that_works_off_its_queue_passes_by_the_time_it_is_empty(workload, promises, seeds):

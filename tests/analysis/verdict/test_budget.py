@@ -41,6 +41,7 @@ def test_the_budget_is_spent_just_after_the_true_outage_has_reached_the_limit(se
     assert is_spent(run_with_outage(limit_ms + 3 * STEP_MS), max=limit_ms / 1000)
 
 
+@pytest.mark.rows(quick=3)
 @pytest.mark.parametrize(
     ("outage", "selection", "expected"),
     [
@@ -62,6 +63,7 @@ def test_too_short_an_outage_spends_no_budget():
     assert not is_spent(run_with_outage(500), min=1, max=2)
 
 
+@pytest.mark.rows(quick=2)
 @pytest.mark.parametrize("expected", ["pass", "unknown"])
 @pytest.mark.parametrize(("limit_s", "verdict"), [(1, "fail"), (5, "unknown")])
 def test_a_stopped_run_fails_if_its_limit_is_exceeded_and_never_passes(limit_s, verdict, expected):

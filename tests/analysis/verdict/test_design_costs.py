@@ -54,6 +54,7 @@ def test_a_wipe_of_the_only_copy_exceeds_every_limit():
     assert (run.verdict.verdict, run.metrics.find("rpo").extra["all_data"]) == ("fail", True)
 
 
+@pytest.mark.thorough
 def test_the_screen_of_a_wipe_shows_no_short_time():
     Path("wipe.toml").write_text(WIPE + 'expect.thresholds = ["rpo <= 1h"]', encoding="utf-8")
     assert "all data" in chaosctl("run wipe.toml --simulate --seed 1").output

@@ -117,7 +117,7 @@ def test_a_run_without_writes_does_not_claim_that_none_was_lost():
     assert "no write lost" not in text
 
 
-@pytest.mark.rows(quick=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize("kind", ["set", "counter"])
 def test_a_write_that_may_still_arrive_is_not_called_lost_and_the_advice_decides(kind):
     faults = '{ kind = "partition", shape = "isolate", target = "n1", at = "1s" }'
@@ -133,6 +133,7 @@ def test_a_write_that_may_still_arrive_is_not_called_lost_and_the_advice_decides
 # Only the file can accept a loss.
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("system", "faults"), [(ASYNCHRONOUS, FAILOVER), (EVENTUAL, ISOLATION)])
 def test_a_known_trade_off_fails_and_the_screen_gives_the_threshold_that_accepts_it(system, faults):
     text = screen(system, faults)
@@ -156,13 +157,15 @@ def test_the_screen_gives_no_threshold_that_would_leave_another_failure():
     assert is_advised == {True, False}
 
 
+@pytest.mark.thorough
 def test_an_erased_disk_is_no_trade_off():
     text = screen(EVENTUAL, '{ kind = "crash", target = "all", at = "1s", duration = "100ms", disk = "wipe" }')
     assert "✗ FAIL" in text
     assert "lost-writes <=" not in text
 
 
-@pytest.mark.rows(quick=1, ci={"seed": [1, 2]})
+@pytest.mark.thorough
+@pytest.mark.rows(ci={"seed": [1, 2]})
 @pytest.mark.parametrize("seed", range(1, 9))
 @pytest.mark.parametrize(("system", "faults"), [(ASYNCHRONOUS, FAILOVER), (SINGLE, losing_last(6))])
 def test_a_generous_rpo_passes_in_every_seed(system, faults, seed):

@@ -16,6 +16,7 @@ START, END = (1000, 4000), (6000, 7500)
 POLL_MS = 100
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(4))
 def test_slow_commands_change_the_availability_of_no_phase(seed):
     random = Random(seed)
@@ -67,6 +68,7 @@ def test_writes_that_an_isolated_primary_acknowledges_do_not_shorten_its_failove
     assert run.metric("failover-time").bounds[1] >= 3.3
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(("limit", "result"), [(0.5, "fail"), (2, "unknown"), (5, "pass")])
 def test_a_limit_within_the_bounds_of_a_failover_is_unknown(limit, result):
     [threshold] = failover(3990, 930, is_stopped=False).verdict(at_most("failover-time", limit)).thresholds
@@ -82,6 +84,7 @@ def test_the_bounds_of_a_recovery_contain_its_true_time(seed):
     assert low_s <= took_ms / 1000 <= high_s
 
 
+@pytest.mark.rows(quick=2)
 @pytest.mark.parametrize("seed", range(4))
 def test_the_bounds_of_the_downtime_after_faults_contain_its_true_time(seed):
     random = Random(seed)
@@ -91,6 +94,7 @@ def test_the_bounds_of_the_downtime_after_faults_contain_its_true_time(seed):
     assert low_s <= took_ms / 1000 <= high_s
 
 
+@pytest.mark.thorough
 def test_the_outage_during_the_retries_of_end_fails_no_limit_on_recovery():
     attempts = [(3000, 3100), (4000, 4100), (5000, 5100)]
     run = GameDay().command((1000, 1100), *attempts, failing=attempts[:2]).outage(1100, 5100)
@@ -111,6 +115,7 @@ def test_a_node_that_always_refuses_an_operation_shows_no_effect():
     assert run.verdict(at_most("downtime", 1)).cause == "unseen/stop"
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize("change", ["failure", "poll", "latency"])
 def test_any_change_shows_that_a_command_had_an_effect(change):
     run = GameDay().command(START, END).load()
@@ -123,6 +128,7 @@ def test_any_change_shows_that_a_command_had_an_effect(change):
     assert run.verdict(at_most("downtime", 1)).verdict is Verdict.PASS
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize("expected", ["pass", "unknown"])
 def test_a_fault_that_was_not_undone_blames_nobody_and_never_exits_with_0(expected):
     run = GameDay().command(START, END, failing=[END]).outage(4000, END_MS)

@@ -70,7 +70,8 @@ def test_a_correct_system_has_no_proof(model, seed):
     assert proven_in(recording, CHECKS_BY_MODEL[model], seed) == set()
 
 
-@pytest.mark.rows(quick={"seed": [0]}, ci={"seed": [0, 1]})
+@pytest.mark.thorough
+@pytest.mark.rows(ci={"seed": [0, 1]})
 @pytest.mark.parametrize("ids", ["fresh", "highest", "lowest"])
 @pytest.mark.parametrize("seed", SEEDS)
 def test_a_correct_service_with_records_has_no_proof(ids, seed):

@@ -86,6 +86,7 @@ def test_a_load_reaches_every_replica_of_every_program(wallet):
     assert {call.invoked.node for call in calls if call.invoked.time > 0} == {"bank", "cash", "points-1", "points-2"}
 
 
+@pytest.mark.thorough
 @pytest.mark.linux
 def test_under_compose_each_program_has_a_port_of_its_own_even_if_it_publishes_none():
     programs = ["api", "stock", "mail"]

@@ -708,6 +708,7 @@ TITLES = {
 }
 
 
+@pytest.mark.rows(quick=12)
 @pytest.mark.parametrize("case", TITLES)
 def test_title_says_what_differs(case):
     assert TITLES[case] in CASES[case][0].judgement().symptom.title

@@ -77,7 +77,7 @@ LEFT_BY_AN_ABORT = {
 }
 
 
-@pytest.mark.rows(quick=9)
+@pytest.mark.rows(quick=5)
 @pytest.mark.parametrize("name", LEFT_BY_AN_ABORT)
 def test_an_abort_is_judged_alike_with_and_without_a_retry_that_is_done(name):
     usual, left, verdict = LEFT_BY_AN_ABORT[name]

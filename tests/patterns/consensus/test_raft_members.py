@@ -45,6 +45,7 @@ def test_a_cluster_that_has_grown_to_five_survives_two_crashes(operate):
     assert run.metric("downtime") < 0.8
 
 
+@pytest.mark.thorough
 def test_a_removed_leader_disturbs_nobody_and_clients_leave_it(operate):
     run = operate(change("remove", "n1", "300ms"))
     assert run.verdict == "pass"
@@ -53,6 +54,7 @@ def test_a_removed_leader_disturbs_nobody_and_clients_leave_it(operate):
     assert not [row for row in sent_messages(run) if row.time > 1.5e9 and row.dest == "n1"]
 
 
+@pytest.mark.thorough
 def test_a_node_that_cannot_catch_up_gets_no_vote_and_the_run_says_so(operate):
     run = operate(crash("n4", "100ms"), change("add", "n4", "300ms"), crash("n2", "1s", duration="100ms"))
     assert run.verdict == "unknown"

@@ -134,7 +134,7 @@ workload = { rate = 50, options = { reads = 0 } }
 """
 
 
-@pytest.mark.rows(quick=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize(("lag_ms", "crash_ms"), [(500, 1010), (500, 1250), (500, 1490), (200, 1010), (0, 1010)])
 def test_failover_loses_lag_times_write_rate_whenever_the_crash_comes(lag_ms, crash_ms, simulate):
     crash = {"kind": "crash", "target": "n1", "at": f"{crash_ms}ms", "restart_after": "600ms"}

@@ -82,6 +82,7 @@ def test_a_promotion_loses_exactly_the_writes_that_were_acknowledged_alone(outag
     assert "durability" in run.violated
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize("outage", OUTAGES)
 def test_the_primary_waits_again_once_the_backup_has_caught_up(outage, simulate):
     run = fail_over(simulate, outage, from_ms=500, until_ms=1500, crash_ms=2400)
@@ -95,6 +96,7 @@ def test_the_primary_waits_again_once_the_backup_has_caught_up(outage, simulate)
     assert not lost_keys(run)
 
 
+@pytest.mark.thorough
 def test_an_outage_below_the_timeout_only_delays_writes(simulate):
     run = fail_over(simulate, "partition", from_ms=1000, until_ms=1250, crash_ms=2400)
 

@@ -15,6 +15,7 @@ workload = { rate = 40, timeout = "200ms" }
 CRASH = {"kind": "crash", "target": "n1", "at": "500ms", "duration": "100ms"}
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize("kind", ["bank", "order"])
 @pytest.mark.parametrize("nodes", [1, 2])
 def test_a_crash_and_duplicates_leave_each_request_whole_and_applied_once(kind, nodes, simulate):

@@ -27,6 +27,7 @@ def holders_in(run) -> dict[str, str]:
     return {service: node_by_account[account] for service, account in ACCOUNT_BY_SERVICE.items()}
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize("nodes", [3, 4])
 @pytest.mark.parametrize("pattern", PATTERNS)
 def test_a_fault_that_targets_a_service_hits_the_node_with_its_accounts(pattern, nodes, simulate):
@@ -42,6 +43,7 @@ def test_a_fault_that_targets_a_service_hits_the_node_with_its_accounts(pattern,
     assert recording.info.vocabulary.data_roles == holders_in(run)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("nodes", ['["hub", "payment", "order", "stock"]', '["stock", "payment", "order"]'])
 @pytest.mark.parametrize("pattern", PATTERNS)
 def test_a_node_with_the_name_of_a_service_holds_it(pattern, nodes, simulate):
@@ -49,6 +51,7 @@ def test_a_node_with_the_name_of_a_service_holds_it(pattern, nodes, simulate):
     assert holders_in(run) == {service: service for service in ACCOUNT_BY_SERVICE}
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("service", ACCOUNT_BY_SERVICE)
 @pytest.mark.parametrize("pattern", SEQUENTIAL_PATTERNS)
 def test_the_chosen_service_commits_first(pattern, service, simulate):
@@ -56,6 +59,7 @@ def test_the_chosen_service_commits_first(pattern, service, simulate):
     assert run.events("committed")[0]["node"] == holders_in(run)[service]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("pattern", "holders", "first"),
     [("saga", "n2 n3 n4", "n4"), ("outbox", "n1 n2 n3", "n3"), ("transactional-message", "n2 n3 n4", "n3")],
@@ -90,6 +94,7 @@ def test_a_service_that_no_node_would_hold_is_an_error(overrides, hint):
         plan_of(SHOP, overrides=overrides)
 
 
+@pytest.mark.thorough
 def test_screens_say_which_service_a_crashed_node_holds():
     write({"shop.toml": f'{SHOP}faults = [{{ kind = "crash", target = "n3", at = "150ms", duration = "100ms" }}]'})
 

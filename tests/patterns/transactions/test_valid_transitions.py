@@ -6,7 +6,7 @@ c1-1 is the first transaction of client c1. An empty rollback undoes a step that
 import pytest
 
 
-@pytest.mark.rows(quick=4)
+@pytest.mark.rows(quick=2)
 @pytest.mark.parametrize(
     ("experiment", "states"),
     [

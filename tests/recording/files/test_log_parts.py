@@ -26,6 +26,7 @@ def log_with(folder, lines):
     return StoredRows(folder / "rows.jsonl", MessageRow)
 
 
+@pytest.mark.thorough
 def test_rows_in_focus_and_their_margins_are_never_missing(tmp_path):
     draw = random.Random(1)
     times_ns = list(accumulate(draw.choices([0, 1, 50], k=ROW_COUNT)))

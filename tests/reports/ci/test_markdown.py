@@ -47,6 +47,7 @@ def test_json_has_the_same_value_but_no_command(capsys):
     assert json.loads(line)["error"] == RESPONSE
 
 
+@pytest.mark.thorough
 def test_a_cut_at_any_size_closes_its_blocks():
     report = "## ✗ FAIL\n\n" + folded("a", folded("b", code_block("\n".join([RESPONSE, "</details>", "é" * 200]))))
     for size in range(0, len(report.encode()), 7):

@@ -72,6 +72,7 @@ def test_each_of_several_needed_faults_is_a_cause(proven):
     assert names(blame.causes) == ["drop-n1-to-n3", "delay-accept-of-n1"]
 
 
+@pytest.mark.thorough
 def test_faults_of_which_either_is_enough_are_no_causes(proven):
     [loss] = faults_of("quorum-register/local-timestamp")
     run = proven("quorum-register/local-timestamp", with_faults(loss, loss | {"name": "again"}))
@@ -93,6 +94,7 @@ def test_a_fault_after_the_damage_is_not_named(simulated):
     assert names(blame_of(run).suspects) == ["crash"]
 
 
+@pytest.mark.thorough
 def test_without_control_runs_a_failure_has_no_cause_and_offers_to_shrink(proven):
     pauses = [HARMLESS | {"name": f"pause-{number}", "at": f"{3 * number}ms"} for number in range(6)]
     run = proven("outbox/not-idempotent", with_faults(*pauses, *faults_of("outbox/not-idempotent")), "expect={}")
@@ -112,7 +114,7 @@ faults = [{ kind = "delay", target = "n1", amount = "20ms", at = "200ms", durati
 """
 
 
-@pytest.mark.rows(quick=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize(("limit", "causes"), [("15ms", ["delay"]), ("0.1ms", [])])
 def test_a_missed_threshold_is_compared_in_the_same_interval_without_the_fault(proven, limit, causes):
     run = proven(SLOW, f'expect.thresholds=["latency-p50 <= {limit} during faults"]')

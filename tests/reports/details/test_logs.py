@@ -53,6 +53,7 @@ def test_a_burst_of_lines_does_not_take_all_quotes(store):
     assert CAUSE[2] in quoted(logged(store, [CAUSE, *burst]))
 
 
+@pytest.mark.rows(quick=3)
 @pytest.mark.parametrize(
     ("check", "expected"),
     [
@@ -103,7 +104,7 @@ def test_routine_lines_give_way_where_room_is_short(store):
     assert left_out == len(ACCESS_LOG) - 1
 
 
-@pytest.mark.rows(quick=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize("times", [None, b"\xff x\n-1 -1\n", b"0 5\n", b"9" * 5000 + b" 1\n"])
 def test_a_log_without_readable_times_is_left_out(store, times):
     run = logged(store, [CAUSE])

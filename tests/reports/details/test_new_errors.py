@@ -120,6 +120,7 @@ def quotes(run):
     return [note.text for note in screen_of(run).notes if note.label == "Logged"]
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(("template", "expected"), FORMATS.values(), ids=FORMATS)
 def test_the_screen_quotes_the_most_frequent_new_error_without_its_stack(store, template, expected):
     old = entries(template, "metrics are off", range(1000, 4000, 200))

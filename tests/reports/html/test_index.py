@@ -91,6 +91,7 @@ def test_a_row_opens_the_page_of_its_own_sweep_whatever_the_times_of_files(order
         assert f"<title>{words(entry).split()[1]}: a" in linked_page(entry)
 
 
+@pytest.mark.thorough
 def test_a_new_verdict_takes_the_page_of_the_old_one_away():
     chaosctl("run", "--simulate", "--html", experiment("a"))
     page = RESULTS / "a/latest/report.html"
@@ -105,6 +106,7 @@ def test_a_new_verdict_takes_the_page_of_the_old_one_away():
     assert "<title>FAIL: a" in linked_page(index()[0])
 
 
+@pytest.mark.thorough
 def test_the_report_of_one_experiment_writes_no_page_of_another():
     chaosctl("run", "--simulate", experiment("a"), experiment("b"))
     chaosctl("report", "--html", "a")
@@ -113,6 +115,7 @@ def test_the_report_of_one_experiment_writes_no_page_of_another():
     assert ["href=" in entry for entry in index()] == [True, False]
 
 
+@pytest.mark.thorough
 def test_the_index_reads_the_logs_of_another_experiment_only_when_they_have_changed(monkeypatch):
     chaosctl("run", "--simulate", experiment("a"), experiment("b"))
     chaosctl("report", "--html", "a")

@@ -112,6 +112,7 @@ def test_a_disturbed_run_suggests_the_slowdown_that_it_needs(store):
 # The data.
 
 
+@pytest.mark.rows(quick=3)
 @pytest.mark.parametrize(
     ("results", "is_intact"),
     [

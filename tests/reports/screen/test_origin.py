@@ -68,6 +68,7 @@ def story_of(run):
     return " | ".join(step.text for step in steps_of(run))
 
 
+@pytest.mark.rows(quick=3)
 @pytest.mark.parametrize("check", VIOLATIONS)
 @pytest.mark.parametrize(("first_ms", "fault"), [(500, None), (1600, "first"), (3100, "second")])
 def test_the_first_of_several_violations_says_whether_a_fault_was_needed(judged, check, first_ms, fault):

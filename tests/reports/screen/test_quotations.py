@@ -49,6 +49,7 @@ def printed(*words):
     return " ".join(CliRunner().invoke(app, words).stdout.split())
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("value", ["paid and started", "sent. Then: read; and wrote (after restart 1)"])
 def test_each_step_quotes_a_lost_value_as_the_client_wrote_it(value):
     Path("e.toml").write_text(LOST_WRITE.replace("VALUE", value))
@@ -57,6 +58,7 @@ def test_each_step_quotes_a_lost_value_as_the_client_wrote_it(value):
         assert text.count(f'"{value}"') == text.count(f'"{value[:4]}') >= 2
 
 
+@pytest.mark.thorough
 def test_the_screen_has_the_whole_claim_of_a_check_and_json_has_each_part():
     Path("seats.py").write_text(OWN_CHECK)
     Path("e.toml").write_text(WITH_OWN_CHECK)

@@ -21,6 +21,7 @@ SERVER_ERROR = ("info:crash", 500)
 TIMEOUT = ("info:timeout", 0)
 
 
+@pytest.mark.rows(quick=2)
 @pytest.mark.parametrize(
     ("outcomes", "logged_ms", "cause"),
     [

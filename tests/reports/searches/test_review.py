@@ -135,6 +135,7 @@ def terminal_cells(screen, design, faults):
     return cells
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize("seed", range(6))
 def test_every_format_shows_the_same_cells(seed):
     document, texts = draw_review(seed)
@@ -172,6 +173,7 @@ def test_the_answer_names_exactly_the_designs_that_may_meet_the_budget(seed):
     assert ("unknown" in first_sentence) == (document["verdict"] == "unknown")
 
 
+@pytest.mark.rows(quick=5)
 @pytest.mark.parametrize("seed", range(10))
 def test_five_faults_fit_a_terminal_which_still_names_each_undecided_design(seed):
     names = ("coordinator-crash", "follower-crash", "link-cut", "east-lost", "wipe")
@@ -258,6 +260,7 @@ def test_further_faults_continue_below_and_harmless_ones_become_a_note():
     assert any(faults[-1] in note.text for note in screen.main_notes)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("year", "is_review_newer"), [(2001, False), (2999, True)])
 def test_report_shows_the_newer_of_a_review_and_a_run_of_the_same_name(year, is_review_newer):
     write({"store.toml": 'duration = "200ms"\nsystem.pattern = "single"'})

@@ -265,6 +265,7 @@ def test_diagram_shows_the_exchange_in_which_a_trigger_fired(simulated, nth):
     assert sum(line.startswith("client>") for line in lines) == 1
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize("when", ['at = "1s"', 'when = { message = "promise" }'])
 def test_paxos_with_a_crash_shows_the_ballot_that_chose_the_value(simulated, when):
     run = simulated(CRASH.format(pattern="paxos", when=when))
@@ -283,7 +284,7 @@ workload = {{ clients = {nodes} }}
 """
 
 
-@pytest.mark.rows(quick=2)
+@pytest.mark.thorough
 @pytest.mark.parametrize(("nodes", "seed"), [(2, 1), (3, 1), (3, 2), (5, 1)])
 def test_paxos_shows_a_competing_ballot_and_every_ballot_that_a_row_names(simulated, nodes, seed):
     run = simulated(PROPOSERS.format(nodes=nodes, seed=seed))
@@ -332,7 +333,7 @@ def test_a_diagram_follows_the_log_and_fits_and_folds_no_cause_of_what_it_draws(
             received |= {(node, step.topic) for node in step.lifelines if node not in step.lost}
 
 
-@pytest.mark.rows(quick=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize("width", [60, 78, 98])
 def test_names_of_lifelines_stay_whole(simulated, width):
     run = simulated("paxos/separate-roles")

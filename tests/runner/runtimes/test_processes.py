@@ -217,6 +217,7 @@ def test_a_daemonized_child_neither_delays_the_exit_nor_survives_the_run(run):
     run(scenario)  # The fixture checks for leftover processes.
 
 
+@pytest.mark.thorough
 def test_a_node_killed_during_startup_can_restart_immediately(run):
     async def scenario(cluster):
         def start_again(node, incarnation, status):
@@ -234,6 +235,7 @@ def test_a_node_killed_during_startup_can_restart_immediately(run):
     run(scenario)
 
 
+@pytest.mark.thorough
 def test_a_paused_node_reads_its_bounded_inbox_after_resuming(run):
     async def scenario(cluster):
         cluster.start("n1", "cat")
@@ -430,6 +432,7 @@ def test_a_missing_interpreter_exits_127_with_a_message(run, tmp_path):
     assert "cannot execute" in (tmp_path / "n1" / "stderr.log").read_text()
 
 
+@pytest.mark.thorough
 def test_a_killed_supervisor_is_a_run_error_and_leaves_no_process(tmp_path, monkeypatch):
     mark = uuid.uuid4().hex
     monkeypatch.setenv(MARK_VARIABLE, mark)
@@ -447,6 +450,7 @@ def test_a_killed_supervisor_is_a_run_error_and_leaves_no_process(tmp_path, monk
     assert wait_for_leftovers(mark) == []
 
 
+@pytest.mark.thorough
 def test_timers_fire_in_order_and_never_early(run):
     async def scenario(cluster):
         runtime = cluster.runtime

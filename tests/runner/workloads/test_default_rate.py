@@ -52,6 +52,7 @@ def test_file_and_its_saved_copy_have_a_rate_unless_they_ask_for_another_load(te
     assert saved.workload == experiment.workload
 
 
+@pytest.mark.thorough
 def test_searches_may_change_the_default_rate():
     experiment = load(PATTERN, catalogue())
     assert "workload.rate" in offers_of(experiment)

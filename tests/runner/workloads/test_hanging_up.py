@@ -54,6 +54,7 @@ def test_clients_that_hang_up_ask_a_node_as_soon_as_it_is_back(simulate):
     assert successes_soon_after_the_restart(run)
 
 
+@pytest.mark.thorough
 def test_without_hang_up_clients_wait_for_their_timeouts(simulate):
     run = simulate(EXPERIMENT, overrides=[NO_HANG_UP])
     assert timed_out_operations(run)

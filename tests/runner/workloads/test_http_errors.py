@@ -30,6 +30,7 @@ def test_a_load_above_the_limit_loses_what_the_limit_rejects(simulate):
     assert len(workload_calls(run.finished.recording)) >= 55
 
 
+@pytest.mark.thorough
 def test_the_advised_rate_is_below_the_limit(simulate):
     recording = simulate(NOTES, overrides=["system.options.limit=10"]).finished.recording
     failures = [call for call in workload_calls(recording) if not call.has_result]

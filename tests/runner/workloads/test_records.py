@@ -91,6 +91,7 @@ class Referee:
         return self
 
 
+@pytest.mark.rows(quick=4)
 @pytest.mark.parametrize("seed", range(3))
 @pytest.mark.parametrize("retries", [{}, RETRIES], ids=["once", "retried"])
 @pytest.mark.parametrize("races_deletes", [False, True])

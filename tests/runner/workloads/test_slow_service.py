@@ -70,6 +70,7 @@ def has_read_all(run):
     return created == {call.invoked.value[0] for call in own_calls(run) if call.invoked.final and call.outcome == "ok"}
 
 
+@pytest.mark.thorough
 def test_final_reads_that_run_out_of_time_give_unknown_with_advice_that_helps(simulate):
     slow = "system.options.read_time=1"
     run = simulate(NOTES, overrides=[slow])
@@ -107,6 +108,7 @@ def test_probes_wait_for_a_place_and_are_all_sent(simulate, after_one_second):
     assert most_in_flight(probes) == MAX_IN_FLIGHT
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("load", ["rate = 30, clients = 20", "clients = 3"])
 def test_a_long_read_back_pauses_the_load_and_ends_at_its_deadline(simulate, after_one_second, load):
     after_one_second(lambda recovery: recovery.read_back(deadline_ns=4 * NS_PER_S))
@@ -122,12 +124,14 @@ def test_a_long_read_back_pauses_the_load_and_ends_at_its_deadline(simulate, aft
     assert load_pauses(run.finished.recording)
 
 
+@pytest.mark.thorough
 def test_a_read_back_that_fails_leaves_the_load_running(simulate, after_one_second):
     after_one_second(lambda recovery: recovery.read_back(deadline_ns=6 * NS_PER_S))
     run = simulate(NOTES, overrides=["system.options.read_time=3", "duration=8s"])
     assert not load_pauses(run.finished.recording)
 
 
+@pytest.mark.thorough
 def test_repeats_of_writes_that_time_out_keep_the_bound(simulate):
     options = 'workload.options={ sends = ["create", "read"], reads = 0, retried = ["create"], create_retries = 2 }'
     pause = '[[faults]]\nkind = "pause"\ntarget = "n1"\nat = "1s"\nduration = "4s"'

@@ -110,6 +110,7 @@ def test_an_old_simulated_baseline_still_shows_a_regression():
     assert "failover-time" not in worse
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     ("more_keys", "expected"),
     [
@@ -150,6 +151,7 @@ def test_a_new_baseline_knows_the_definitions_of_its_time(monkeypatch):
     assert redefined(newer.metric_names, newer.revisions, recording) == ["availability"]
 
 
+@pytest.mark.rows(quick=2)
 @pytest.mark.parametrize(
     ("is_stepwise", "bounds_s", "expected"),
     [(True, (0.4, 0.6), []), (True, (7, 7.1), []), (False, (3.3, 7.1), []), (True, (3.3, 7.1), ["downtime"])],

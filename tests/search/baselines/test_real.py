@@ -253,6 +253,7 @@ def test_a_job_repeats_only_a_run_that_looks_worse(chaosctl):
     assert "leaving out downtime" in unwrapped(chaosctl("--baseline", [SAME], exit_code=0))
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("versions", [[FAILING], [SAME, FAILING]])
 def test_a_failure_is_not_saved(chaosctl, versions):
     chaosctl("--save-baseline", versions, exit_code=1)

@@ -261,6 +261,7 @@ def test_a_downtime_is_worse_only_beyond_the_upper_bound_of_its_baseline():
     assert [change.is_worse for (change,) in changes] == [False, True]
 
 
+@pytest.mark.thorough
 def test_regression_exits_1(chaosctl, tmp_path):
     file = tmp_path / "ask.baseline.json"
     content = json.loads(file.read_text())
@@ -353,6 +354,7 @@ def test_all_outputs_agree_on_a_regression(chaosctl, tmp_path, monkeypatch):
         assert "PASS" not in text, "the run and its baseline have one verdict"
 
 
+@pytest.mark.thorough
 def test_a_metric_that_was_not_compared_is_named(chaosctl, tmp_path):
     file = tmp_path / "ask.baseline.json"
     file.write_text(file.read_text().replace("throughput/all", "mine.py/all"))
@@ -400,6 +402,7 @@ def test_other_conditions_are_unknown_in_all_outputs(chaosctl, tmp_path):
         assert last_screen().answer in (tmp_path / "results" / page).read_text()
 
 
+@pytest.mark.thorough
 def test_a_failed_run_is_printed_before_more_seeds_run(chaosctl, monkeypatch):
     def interrupt(*_):
         raise KeyboardInterrupt

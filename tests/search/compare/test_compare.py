@@ -285,6 +285,7 @@ def test_bad_input_is_refused_before_running(options, message, arguments, tmp_pa
     assert not (tmp_path / "results").exists()
 
 
+@pytest.mark.thorough
 def test_run_error_does_not_stop_other_runs(monkeypatch, tmp_path):
     def refuse(plan, _results, **_):
         raise RunError(f"node n1 of seed {plan.seed} would not start")
@@ -382,6 +383,7 @@ def test_runs_on_processes_are_kept_below_the_comparison(arguments):
     assert "2-nodes-2" in second["runs"][0]
 
 
+@pytest.mark.thorough
 def test_a_broken_experiment_is_compared_with_the_correct_pattern(tmp_path):
     command = [
         "compare",

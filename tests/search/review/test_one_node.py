@@ -44,6 +44,7 @@ def load(tables, fault):
     return load_review("review.toml", catalogue())
 
 
+@pytest.mark.rows(quick=6)
 @pytest.mark.parametrize(
     ("tables", "fault", "hit"),
     [

@@ -145,6 +145,7 @@ def printed_table(result):
     return "".join(f"\n{step.text}" for step in verify_screen(result, Path("results")).steps)
 
 
+@pytest.mark.thorough
 def test_a_search_without_bounds_never_passes_but_its_printed_table_does():
     search = search_of(ids_file())
 
@@ -157,7 +158,7 @@ def test_a_search_without_bounds_never_passes_but_its_printed_table_does():
     assert pasted["finished"] == result["finished"][-1:]
 
 
-@pytest.mark.rows(quick=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("tolerated", "keys"), [("duplicate", 'lost = ["ping"]'), ("duplicate-request", "reductions = false")]
 )
@@ -224,7 +225,7 @@ def test_checks_with_final_reads_decide_on_the_other_reads_and_say_so(workload, 
     assert ("final reads" in result["undecided"].get(check, "")) == (verdict == "pass")
 
 
-@pytest.mark.rows(quick=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("seed_verdict", "is_suspected", "is_clean"),
     [("pass", False, True), ("unknown", False, True), ("unknown", True, False), (RUN_ERROR_VERDICT, False, False)],

@@ -167,6 +167,7 @@ def test_pass_admits_that_no_crash_cut_off_the_first_start():
     assert "first start" in " ".join(verify("crashes = 1")["held_fixed"])
 
 
+@pytest.mark.thorough
 def test_pass_admits_that_a_second_equal_message_is_a_duplicate():
     write_toy("""
         count = 0
@@ -183,6 +184,7 @@ def test_pass_admits_that_a_second_equal_message_is_a_duplicate():
     assert verify("duplicates = 1")["verdict"] == "fail"
 
 
+@pytest.mark.thorough
 def test_a_node_may_rely_on_its_short_timer_ending_before_its_long_one():
     members = """
         async def work(self):
@@ -218,6 +220,7 @@ def test_a_search_that_ends_while_it_confirms_a_violation_is_no_pass(monkeypatch
     assert_unknown(verify("reductions = true"), "election-safety")
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("declared", "is_wrong", "verdict", "words"),
     [

@@ -96,6 +96,7 @@ def run_writes(tmp_path):
     return run
 
 
+@pytest.mark.thorough
 def test_the_time_of_the_server_counts_and_the_history_keeps_the_outer_times(run_writes):
     for call in run_writes():
         assert SERVER_MS * NS_PER_MS <= call.latency_ns < call.completed.time - call.due_ns

@@ -51,6 +51,7 @@ def run_lock_holders(tmp_path):
     return lambda *overrides: run_one(plan(*keys, *overrides), tmp_path, simulate=False)
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     ("override", "lost"),
     [

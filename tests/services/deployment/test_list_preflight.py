@@ -40,6 +40,7 @@ def service(monkeypatch):
         yield service
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("choose", "text"),
     [
@@ -53,6 +54,7 @@ def test_a_first_page_stops_at_the_line_of_the_list(service, choose, text):
         run_preflight(service, Listed(choose), text)
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     "choose",
     [
@@ -67,6 +69,7 @@ def test_any_other_list_gets_through(service, choose):
     assert history[-1].type == "ok"
 
 
+@pytest.mark.thorough
 def test_a_list_that_lags_but_hides_deleted_rows_at_once_gets_through(service):
     rows = Listed(lambda rows, count: [row for row in rows if row["id"] < 5 or count > 70])
     _workload, history = run_preflight(service, rows, FILE + DELETE)

@@ -140,6 +140,7 @@ def test_a_rejected_number_is_shown_with_the_answer_and_the_remedy(run, keys, op
         run(keys)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("start", "error"),
     [('["python3", "-m", "app"]', RunError), ('["python3", "app.py"]', BadInput), ('["./app"]', BadInput)],

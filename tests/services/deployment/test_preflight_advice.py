@@ -58,6 +58,7 @@ def error_of(service, text, statuses=()):
     return text.splitlines()[int(line) - 1], error
 
 
+@pytest.mark.rows(quick=3)
 @pytest.mark.parametrize(
     ("status", "line", "advice"),
     [
@@ -97,6 +98,7 @@ def test_a_program_without_peers_that_keeps_raising_errors_gets_no_timeout(servi
     assert "status 500 'own words'" in error_of(service, ONE_NODE, [500] * MAX_SERVER_ERRORS)[1]
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     ("text", "statuses"),
     [

@@ -59,6 +59,7 @@ def error_of(service, rows, text, key):
     return error
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize("spell", [float, "{}.00".format], ids=["float", "decimal"])
 @pytest.mark.parametrize("kind", OPERATIONS)
 def test_any_spelling_of_the_numbers_reaches_the_history_as_integers(service, kind, spell):
@@ -67,6 +68,7 @@ def test_any_spelling_of_the_numbers_reaches_the_history_as_integers(service, ki
     assert not any("." in repr(row.value) for row in history)
 
 
+@pytest.mark.rows(quick=3)
 @pytest.mark.parametrize("kind", OPERATIONS)
 def test_a_second_run_on_the_same_data_stops_at_the_line_of_start(service, kind):
     rows = Rows([FIRST_VALUE + 3] if kind == "records" else [7, 8], spell=float)
@@ -80,6 +82,7 @@ def test_a_running_service_with_old_data_must_be_reset(service, kind):
     assert "Reset" in error_of(service, Rows([7]), file_of(kind, ENDPOINTS), "endpoints")
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(("kind", "first"), [("records", FIRST_VALUE), ("g-set", 0)])
 def test_seeded_rows_are_no_old_data_and_no_client_sends_their_values(service, kind, first):
     seeded = first + FIRST_VALUES
@@ -106,6 +109,7 @@ def test_a_list_need_not_exist_before_the_first_write(service, kind, name):
 CHOSEN_IDS = {"create": PUT}
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     ("kind", "changes", "key", "advice"),
     [
@@ -135,12 +139,14 @@ def test_a_key_with_a_seeded_text_stops_the_run(service):
     assert "demo" in error_of(service, rows, file_of("key-value"), "read")
 
 
+@pytest.mark.thorough
 def test_a_list_must_leave_out_records_that_are_marked_as_deleted(service):
     assert "deleted = true" in error_of(service, Rows(deletes_softly=True), file_of("records"), "list")
     filtered = 'get = "/rows", extract = "$.rows[?@.deleted == false].value"'
     run_preflight(service, Rows(deletes_softly=True), file_of("records", list=filtered))
 
 
+@pytest.mark.thorough
 def test_a_list_that_keeps_a_deleted_record_unmarked_is_left_to_the_checks(service):
     class StaleIndex(Rows):
         def handle(self, method, path, body):
@@ -169,6 +175,7 @@ class RepeatingProxy(Rows):
         return document
 
 
+@pytest.mark.thorough
 def test_a_put_with_retries_gets_another_try_after_a_rejection(service):
     update = f'{PUT}, headers = {{ Idempotency-Key = "{{id}}" }}, retries = 1'
     _workload, history = run_preflight(service, RepeatingProxy(), file_of("records", update=update))

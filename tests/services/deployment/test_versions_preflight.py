@@ -67,6 +67,7 @@ def with_conflict(matcher):
     return FILE.replace('body = "{value}" }', f'body = "{{value}}", conflict = {matcher} }}')
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     ("notes", "text", "updates"),
     [
@@ -83,6 +84,7 @@ def test_a_correct_file_gets_through(service, notes, text, updates):
     assert [row.type for row in history if row.f == "delete"] == ["ok"]
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     ("conflict", "text", "operation", "key"),
     [

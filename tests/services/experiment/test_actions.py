@@ -43,7 +43,7 @@ def action_steps(file):
     ]
 
 
-@pytest.mark.rows(quick=4)
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     ("file", "steps"),
     [
@@ -90,6 +90,7 @@ ENDPOINTS = service("").replace('start = ["./kvd", "{listen:8080}"]\nready = "ht
 ENDPOINTS = ENDPOINTS.replace("{keys}", 'endpoints = ["http://10.0.0.1:80"]\nactions.a.run = ["true"]')
 
 
+@pytest.mark.rows(quick=5)
 @pytest.mark.parametrize(
     ("file", "problem"),
     [

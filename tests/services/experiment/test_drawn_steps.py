@@ -79,6 +79,7 @@ def test_steps_fill_the_time_and_load_from_a_saved_file(text, overrides):
         assert {each.disk for each in experiment.faults if isinstance(each, Crash)} <= {"keep", POWER_CUT}
 
 
+@pytest.mark.thorough
 def test_a_seed_always_draws_the_same_steps_and_another_seed_does_not():
     first, again, other = drawn_experiments(STORE, seeds=[1, 1, 2])
     assert first.faults == again.faults != other.faults

@@ -114,6 +114,7 @@ def test_operations_need_effects_unless_a_server_shows_their_changes():
         load_file(SHOP, catalogue(), ["expect={}", "system.environment={}", f"system.services={{ api = {api} }}"])
 
 
+@pytest.mark.rows(quick=4)
 @pytest.mark.parametrize(
     ("override", "message"),
     [

@@ -48,6 +48,7 @@ def stops_of(experiment):
     return {fault.stop_kind for fault in experiment.faults if isinstance(fault, Crash)}
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize("system", SYSTEMS)
 def test_it_is_shorter_than_the_default_plan_and_names_each_step_that_it_leaves_out(system):
     experiment, default = quick(system), load(SYSTEMS[system], catalogue())
@@ -126,6 +127,7 @@ def test_a_misspelled_plan_gets_the_right_name():
         load(f'plan = "quik"\n{SYSTEMS["cluster"]}', catalogue())
 
 
+@pytest.mark.thorough
 def test_a_baseline_is_compared_only_with_its_own_plan():
     default, named_default = (load(keys + SYSTEMS["cluster"], catalogue()) for keys in ("", 'plan = "default"\n'))
     assert edited_conditions(conditions_of(default), named_default) == ("", [])

@@ -26,6 +26,7 @@ operations.write = {{ put = "/{{key}}", body = "{{value}}" }}
     return load_plan(file, seed=1, overrides=[], simulate=False).experiment
 
 
+@pytest.mark.rows(quick=4)
 @pytest.mark.parametrize(
     ("keys", "error"),
     [

@@ -47,6 +47,7 @@ def test_updates_race_with_deletes_only_if_every_node_must_reject_them(keys, rac
     assert options.races_deletes == races
 
 
+@pytest.mark.rows(quick=3)
 @pytest.mark.parametrize(
     ("keys", "paging"),
     [
@@ -77,6 +78,7 @@ operations = { create = { post = "/orders/{id}" }, delete = { delete = "/carts/{
     assert load(text, catalogue()).workload.kind == "application"
 
 
+@pytest.mark.rows(quick=5)
 @pytest.mark.parametrize(
     ("operations", "keys", "place"),
     [

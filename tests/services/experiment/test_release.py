@@ -52,6 +52,7 @@ def test_a_port_that_only_the_new_version_has_is_carried_too():
     assert ports_of(system.services["service"], system, load_system) == (8080, 9090)
 
 
+@pytest.mark.rows(quick=7)
 @pytest.mark.parametrize(
     ("file", "key"),
     [
@@ -88,6 +89,7 @@ def plan(text, files=("kvd.py", "v2/kvd.py", "v2/migrate.py")):
     return load_plan(Path("kvd.toml"), seed=1, overrides=[], simulate=False)
 
 
+@pytest.mark.thorough
 def test_each_version_runs_the_script_in_its_own_folder_also_from_a_saved_file():
     first = plan(release_file(f"{NEW_FOLDER}\n{MIGRATION}")).experiment
     for experiment in (first, plan(dump(first)).experiment):

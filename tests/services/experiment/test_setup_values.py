@@ -62,6 +62,7 @@ def test_operations_and_queries_may_use_the_value_of_another_service_but_no_setu
     assert "accounts.setup[0]" in only_error(APPLICATION.replace("KEYS", f"setup = [{USER}]")).what
 
 
+@pytest.mark.rows(quick=4)
 @pytest.mark.parametrize(
     ("requests", "line", "words"),
     [

@@ -219,6 +219,7 @@ def test_a_running_service_has_a_node_for_each_endpoint_and_no_faults():
 # Errors.
 
 
+@pytest.mark.rows(quick=5)
 @pytest.mark.parametrize(
     ("text", "message"),
     [

@@ -268,6 +268,7 @@ async def test_a_bandwidth_limit_holds_until_its_fault_ends_and_no_longer():
         assert await receive(server) == Received(bytes(total_bytes - len(early)), "closed")
 
 
+@pytest.mark.thorough
 async def test_an_unidentified_sender_is_partitioned_and_reported():
     async with proxied_cluster() as cluster:
         partition = Effect(traffic_from("n1"), cut=True)

@@ -52,6 +52,7 @@ def test_plain_values_are_those_of_yaml_1_2():
     assert document["x"] == ["no", "2030-01-01", "12:30", "=", "007", 1.5, True, None]
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     ("content", "cause"),
     [
@@ -108,6 +109,7 @@ def places_in(value):
         yield from places_in(child)
 
 
+@pytest.mark.thorough
 def test_a_document_with_values_of_wrong_types_gives_a_file_or_a_message():
     written = []
     for seed in range(100):

@@ -20,6 +20,7 @@ def load_filled(written):
     return load(re.sub(r"<chaosctl-todo: [^>]*>", "true", written.text), catalogue())
 
 
+@pytest.mark.rows(quick=4)
 @pytest.mark.parametrize("seed", range(30))
 def test_a_drawn_api_gives_its_own_requests_in_any_style_of_document(seed):
     document, resource, setup, operations = draw_api(Random(seed))

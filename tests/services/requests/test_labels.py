@@ -62,6 +62,7 @@ def test_a_client_repeats_its_request_after_a_reset(aimed_run, fault, orders):
     assert aimed_run.count_lines("orders", hit.request_id) == orders
 
 
+@pytest.mark.thorough
 def test_a_reset_loses_its_message_but_not_the_earlier_ones_of_the_same_write(aimed_run):
     request_id = aimed_run.hit_by("reset").request_id
     arrivals = [aimed_run.count_lines("received", f"{request_id} {number}") for number in (1, 2, 3)]

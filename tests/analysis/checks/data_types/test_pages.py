@@ -94,6 +94,7 @@ def created(count, ids=None):
 # The list of records.
 
 
+@pytest.mark.rows(quick=122)
 @pytest.mark.parametrize("seed", SEEDS)
 @pytest.mark.parametrize("order", ORDERS)
 def test_a_first_page_fails_only_if_the_file_rules_pages_out(order, seed):
@@ -184,6 +185,7 @@ def growing_set(returned, crash_after: int, paging: str = "undeclared", **info_f
     return run.call("read", FINAL_READS_MS, FINAL_READS_MS + 1, result=returned(list(range(40))), final=True)
 
 
+@pytest.mark.rows(quick=62)
 @pytest.mark.parametrize("seed", SEEDS)
 @pytest.mark.parametrize("order", ORDERS)
 def test_the_first_page_of_a_set_is_no_loss_wherever_the_crash_comes(order, seed):

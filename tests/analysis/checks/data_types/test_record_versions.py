@@ -156,6 +156,7 @@ class Run:
         return sum(each - 1 for each in Counter(bases[value] for value in self.store.applied).values())
 
 
+@pytest.mark.rows(quick=2)
 @pytest.mark.parametrize("versions", ["revision", "hash"])
 @pytest.mark.parametrize("versioned", [("update",), ("update", "delete")], ids=["update", "both"])
 @pytest.mark.parametrize("retries", [{}, {"retried": ("update",), "update_retries": 2}], ids=["once", "retried"])

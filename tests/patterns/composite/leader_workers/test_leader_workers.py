@@ -121,6 +121,7 @@ def test_only_a_cold_standby_recovers_tasks_from_workers(simulate):
     assert [run.metric("lost-writes") for run in runs.values()] == [0, 0, 0]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("standby", "startup_s"), [("hot", 0), ("cold", COLD_STARTUP_S)])
 def test_only_a_cold_standby_takes_time_to_start(standby, startup_s, simulate):
     run = simulate(TWO_TASKS_AND_A_CRASH, overrides=[f'system.options.standby="{standby}"'])

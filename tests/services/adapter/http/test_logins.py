@@ -135,6 +135,7 @@ def test_cookies_follow_rfc_6265(service, start, second, sent):
     assert service.requests[-1].headers["Cookie"] == sent
 
 
+@pytest.mark.rows(quick=3)
 @pytest.mark.parametrize("status", [401, 403])
 @pytest.mark.parametrize(("kind", "logins"), [({}, 1), ({"only_one": True}, 1), ({"in_memory": True}, 3)])
 def test_no_request_fails_and_logins_are_few_however_sessions_are_kept(service, start, kind, logins, status):

@@ -32,6 +32,7 @@ def raw():
         yield service
 
 
+@pytest.mark.rows(quick=11)
 @pytest.mark.parametrize("status", [HANG_UP, 400, 408, 421, 425, 429, 500, 502, 503, 504])
 @pytest.mark.parametrize("refused", [[], [429, 503]])
 def test_a_read_moves_only_without_a_response_or_after_421_or_refused(service, status, refused):

@@ -58,6 +58,7 @@ def ours(values):
     return [value for value in values if isinstance(value, int)]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("style", STYLES)
 def test_any_adapter_lists_each_row_once_after_the_preflight_of_one(start, style):
     for seed in range(5):
@@ -69,6 +70,7 @@ def test_any_adapter_lists_each_row_once_after_the_preflight_of_one(start, style
             assert ours(send(new_adapter())["values"]) == ours(pager.values), pager
 
 
+@pytest.mark.rows(quick=2)
 @pytest.mark.parametrize(
     ("style", "first"),
     [("spring", 0), ("gitea", 1), ("get_page", 1), ("negative SQL offset", 1), ("rounded offset", 0), ("scim", 1)],
@@ -81,6 +83,7 @@ def test_a_restarted_adapter_begins_at_the_proven_page(server, start, second_pag
     assert (min(server.requests), bool(second_pages)) == (first, True)
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize("style", ["spring", "rest framework", "gitea", "get_page", "offset", "scim"])
 def test_a_bug_at_the_edges_of_pages_reaches_the_checks(start, second_pages, style):
     for bug, shows in (("skips", lambda counts: counts[103] == 0), ("repeats", lambda counts: counts[102] == 2)):
@@ -91,6 +94,7 @@ def test_a_bug_at_the_edges_of_pages_reaches_the_checks(start, second_pages, sty
     assert second_pages
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize("style", ["spring", "rest framework", "get_page", "offset"])
 @pytest.mark.parametrize("change", ["create", "delete"])
 @pytest.mark.parametrize("moments", [[2], [3], range(100)], ids=["early", "late", "always"])
@@ -112,6 +116,7 @@ def test_rows_of_others_that_shift_the_pages_neither_hide_nor_repeat_a_row(start
     assert sorted(ours(send(new_adapter())["values"])) == ours(pager.values)
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize("style", ["spring", "gitea", "offset"])
 def test_an_order_that_changes_with_each_request_is_not_taken_for_a_shift(start, style):
     pager = Pager(style, new_rows(30), size=10)
@@ -150,6 +155,7 @@ def test_a_parameter_that_the_service_ignores_proves_no_second_page(start, secon
     assert not second_pages
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     ("style", "written", "right"),
     [("offset", "{page}", "{offset}"), ("spring", "{offset}", "{page}"), ("gitea", "{offset}", "{page}")],
@@ -160,6 +166,7 @@ def test_the_preflight_tells_an_offset_from_a_page_number(start, style, written,
     assert f"write {right}" in preflight(driver, written=pager.values, has_pages=True)["text"]
 
 
+@pytest.mark.rows(quick=2)
 @pytest.mark.parametrize("style", ["spring", "rest framework", "offset"])
 @pytest.mark.parametrize(("status", "good_requests"), [(404, 0), (404, 1), (500, 1), (400, 1)])
 def test_a_part_of_a_list_is_never_taken_for_the_whole(start, style, status, good_requests):

@@ -142,6 +142,7 @@ def test_a_set_is_read_across_empty_pages_and_has_a_shifted_element_once(paged):
     assert reply_of(driver, {"type": "read"}, before_the_run)["value"] == [1, 2, 3]
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     "page_at",
     [
