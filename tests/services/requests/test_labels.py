@@ -69,6 +69,7 @@ def test_a_reset_loses_its_message_but_not_the_earlier_ones_of_the_same_write(ai
     assert arrivals == [1, 1, 0]
 
 
+@pytest.mark.thorough
 def test_a_delayed_message_arrives_late(aimed_run):
     hit = aimed_run.hit_by("delay")
     assert hit.ended.status == "delivered"
@@ -76,12 +77,14 @@ def test_a_delayed_message_arrives_late(aimed_run):
     assert aimed_run.count_lines("received", f"{hit.request_id} 3") == 1
 
 
+@pytest.mark.thorough
 def test_a_crash_kills_only_the_replica_that_sent_the_message(aimed_run):
     hit = aimed_run.hit_by("crash")
     assert hit.fault.targets == [hit.sent.src]
     assert hit.ended.status == "dropped"
 
 
+@pytest.mark.thorough
 def test_the_log_has_labels_but_no_bodies(aimed_run):
     between_services = [row for row in aimed_run.sent.values() if row.connection]
     assert {row.type for row in between_services if not row.is_answer} == {"POST /reserve", "POST /pay"}
