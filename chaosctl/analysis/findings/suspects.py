@@ -123,9 +123,11 @@ def _ranked(faults: Iterable[FaultPeriod], finding: CheckResult, recording: Reco
 
 
 def _order_of_suspect(ranked: RankedFault) -> tuple[Suspicion, int]:
-    """Of equally suspicious faults, prefer the nearest to the last sign that all was well."""
+    """Of equal suspects, prefer the latest, unless the first has already done damage that lasts."""
     start_ns = ranked.fault.start_ns
-    return ranked.suspicion, -start_ns if ranked.suspicion.is_concurrent else start_ns
+    if ranked.suspicion.is_concurrent and ranked.suspicion.has_lasting_effect:
+        return ranked.suspicion, -start_ns
+    return ranked.suspicion, start_ns
 
 
 def _order_of_cause(cause: RankedFault) -> tuple[bool, bool, int]:
