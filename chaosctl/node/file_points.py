@@ -93,25 +93,37 @@ def matches(pattern: str, point: str) -> bool:
     return _compile(pattern).fullmatch(point) is not None
 
 
-def split_point(name: str) -> tuple[str, str, str]:
-    """Return the phase, the step and the side of a point, such as ("stop.", "unlink log", "pre")."""
-    phase = next(filter(name.startswith, PHASES), "")
-    step, _, side = name.removeprefix(phase).rpartition(":")
-    return phase, step, side
+class FilePoint(NamedTuple):
+    """The parts of a point's name. Users write that name in `when.failpoint`, so it is a syntax, parsed only here."""
+
+    phase: str
+    call: str
+    paths: str
+    """Such as "log", or "draft to snapshot" for a rename."""
+    side: str
+
+    @classmethod
+    def parse(cls, name: str) -> "FilePoint":
+        """Return the parts of a name, such as ("stop.", "unlink", "log", "pre")."""
+        phase = next(filter(name.startswith, PHASES), "")
+        step, _, side = name.removeprefix(phase).rpartition(":")
+        call, _, paths = step.partition(" ")
+        return cls(phase, call, paths, side)
 
 
 def torn_file(name: str) -> str:
     """Return the file whose write a crash at this point tears, or ""."""
-    call, _, path = split_point(name)[1].partition(" ")
-    return path if call == "tear" else ""
+    point = FilePoint.parse(name)
+    return point.paths if point.call == "tear" else ""
 
 
 def describe_point(name: str) -> str:
     """Return a phrase such as 'just after "truncate log" in its recovery'."""
-    phase, step, side = split_point(name)
+    phase, call, paths, side = FilePoint.parse(name)
+    step = f"{call} {paths}".rstrip()
     moment = f'just before "{step}"' if side == "pre" else f'just after "{step}"'
-    if file := torn_file(name):
-        moment = f'in the middle of a write to "{file}"'
+    if call == "tear":
+        moment = f'in the middle of a write to "{paths}"'
     return moment + PHASES.get(phase, "")
 
 

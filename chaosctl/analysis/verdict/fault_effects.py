@@ -5,7 +5,7 @@ For example:
     Fault "loss" had no effect: it affected no node and no message. Raise its probability.
 """
 
-from collections.abc import Iterator
+from collections.abc import Container, Iterator
 from operator import attrgetter
 
 from chaosctl.analysis.checks.evidence import count_text
@@ -36,6 +36,9 @@ from chaosctl.support.grouping import grouped
 
 UNSEEN = "unseen"
 """Begins the cause of the gap of a command that has changed nothing."""
+
+NOT_STARTED = "not-started"
+"""Begins the cause of the gap of a fault that never started."""
 
 MISSED_CALLS = {
     "slow": (
@@ -98,6 +101,15 @@ def gaps_of_ineffective_faults(recording: Recording) -> Iterator[CoverageGap]:
     yield from _missing_ballot(recording)
 
 
+def unreported_missed_starts(recording: Recording, reasons: Container[str]) -> list[FaultRow]:
+    """Return the rows that say why a fault did not start, unless its gap is among these reasons of the verdict."""
+    rows = [row for row in recording.faults if row.phase == "never" and row.why]
+    if not rows:
+        return []
+    reported = {gap.cause for gap in gaps_of_ineffective_faults(recording) if gap.text in reasons}
+    return [row for row in rows if f"{NOT_STARTED}/{row.name}" not in reported]
+
+
 def _unseen_at_leader(recording: Recording) -> Iterator[CoverageGap]:
     """Yield a reason for each command that was aimed at the leader, and changed nothing in any of its occurrences."""
     unseen = {fault.row.occurrence for fault in unseen_faults(recording)}
@@ -135,7 +147,7 @@ def _missed_start(recording: Recording, history: _FaultHistory) -> CoverageGap:
     advice = Advice(f"{missed.advice or 'Change its time or target'}.")
     was_aborted = any(each.has_failed_start or each.failed_ends for each in commands_by_occurrence(recording).values())
     is_whole = recording.complete and not was_aborted
-    return CoverageGap(f"not-started/{history.name}", why, advice if is_whole else None)
+    return CoverageGap(f"{NOT_STARTED}/{history.name}", why, advice if is_whole else None)
 
 
 def _missed_effect(recording: Recording, history: _FaultHistory, *, needs_disk_calls: bool) -> CoverageGap | None:

@@ -169,7 +169,7 @@ def _inserts(request: RequestMessages) -> Iterator[PlannedTrial]:
     if not known.is_async:
         return
     polled = set(warm_up.polled)
-    inserts = {each.exchange for each in known.messages if "INSERT " in each.label and polled & set(each.writes)}
+    inserts = {each.exchange for each in known.messages if each.has_insert and polled & set(each.writes)}
     for commit in _commits(known):
         program = warm_up.services.get(commit.source)
         # A single worker is taken to do one job at a time, so it would write no later row while it is held.

@@ -70,7 +70,7 @@ class HoldRanking:
 
 
 def _changes_rows(message: UsualMessage) -> bool:
-    return bool(message.writes) and not message.label.startswith("INSERT")
+    return bool(message.writes) and not message.begins_with_insert
 
 
 def _takes_second_lock(message: UsualMessage, last: UsualMessage) -> bool:

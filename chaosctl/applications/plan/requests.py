@@ -71,7 +71,7 @@ class RequestMessages:
     def creates_data_of(self, other: "RequestMessages") -> bool:
         """Return whether all writes of this request are inserts, and it reads nothing that the other request writes."""
         writes = [message for message in self.messages if message.writes]
-        only_adds = all(message.label.startswith("INSERT") for message in writes)
+        only_adds = all(message.begins_with_insert for message in writes)
         return bool(writes) and only_adds and self.known.reads.isdisjoint(other.known.writes)
 
     def can_hold(self, message: UsualMessage) -> bool:

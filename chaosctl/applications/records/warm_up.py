@@ -69,6 +69,16 @@ class UsualMessage(Record, kw_only=True):
         return bool(_SQL_LABEL.search(asked_label(self.label) if self.is_answer else self.label))
 
     @property
+    def begins_with_insert(self) -> bool:
+        """Whether its first statement of SQL is an INSERT."""
+        return self.label.startswith("INSERT")
+
+    @property
+    def has_insert(self) -> bool:
+        """Whether it sends, commits or confirms an INSERT, perhaps among other statements."""
+        return "INSERT " in self.label
+
+    @property
     def caller(self) -> str:
         return self.dest if self.is_answer else self.source
 

@@ -119,19 +119,22 @@ def ruled_out_anomalies(run: StoredRun) -> list[str]:
     """
     if STAYS_READABLE in failed_checks(run):  # Nobody knows what the unreadable records hold.
         return []
+    denied = denied_anomalies(run)
+    main = [_denial(run, anomaly) for anomaly in denied if anomaly.is_main]
+    others = [_denial(run, anomaly) for anomaly in denied if not anomaly.is_main]
+    return list(dict.fromkeys([*main, *_counts_of_zero(run), *others]))
+
+
+def denied_anomalies(run: StoredRun) -> list[Anomaly]:
+    """Return the anomalies of which a report may say that they did not occur, because their checks have passed."""
     checks = list(run.verdict.checks.values()) if run.verdict else []
     not_ruled_out = {check.anomaly.text for check in checks if check.anomaly and check.result is not Verdict.PASS}
-    main: list[str] = []
-    others: list[str] = []
     not_ruled_out.add(Durability.anomaly.text)  # The count of lost writes says that more exactly.
-    for check in checks:
-        if check.anomaly and is_about_consistency(check) and check.anomaly.text not in not_ruled_out:
-            phrases = main if check.anomaly.is_main else others
-            phrases.append(_denial(run, check.anomaly))
-
+    anomalies = [check.anomaly for check in checks if check.anomaly and is_about_consistency(check)]
+    denied = [anomaly for anomaly in anomalies if anomaly.text not in not_ruled_out]
     if _counted_anomalies(run):  # Next to a count of stale reads, for example, "no incorrect response" would mislead.
-        others = []
-    return list(dict.fromkeys([*main, *_counts_of_zero(run), *others]))
+        return [anomaly for anomaly in denied if anomaly.is_main]
+    return denied
 
 
 def _denial(run: StoredRun, anomaly: Anomaly) -> str:

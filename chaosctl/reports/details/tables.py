@@ -30,7 +30,7 @@ from chaosctl.faults.command import Command
 from chaosctl.recording.files.measurements import REGION_PREFIX, MeasuredValue, RunMetrics
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.files.verdict_document import ThresholdResult
-from chaosctl.reports.screen.values import NOT_MEASURED, PHASE_HEADINGS, left_out_words, measured_text
+from chaosctl.reports.screen.values import NOT_MEASURED, PHASE_HEADINGS, excluded_clients_text, measured_text
 from chaosctl.reports.wording.formatting import (
     CLOSED_LOOP_NOTE,
     OF_CLIENT_TIME,
@@ -104,7 +104,7 @@ def _finding(run: StoredRun, threshold: ThresholdResult) -> str:
     if threshold.value is None:
         return printable(join_nonempty(": ", NOT_MEASURED, threshold.why))
     value = join_nonempty(" ", measured_text(run, threshold.metric, threshold), time_share_words(run, threshold.metric))
-    value = join_nonempty(", ", value, left_out_words(run, threshold))
+    value = join_nonempty(", ", value, excluded_clients_text(run, threshold))
     basis = join_nonempty("; ", count_text(threshold.samples, "sample"), threshold.unanswered)
     explanation = " ".join(evidence.text for evidence in threshold.evidence)
     return printable(join_nonempty(". ", f"{value}, from {basis}", explanation))

@@ -11,6 +11,7 @@ For a real program, the second sentence says instead where the failure first sho
 """
 
 from collections.abc import Sequence
+from enum import Enum, auto
 
 from msgspec.structs import replace
 
@@ -29,6 +30,7 @@ from chaosctl.analysis.metrics import measures_damage
 from chaosctl.analysis.verdict.checking import skipped_checks
 from chaosctl.faults.fault import Fault
 from chaosctl.faults.node_faults import Crash
+from chaosctl.recording.files.measurements import MeasuredValue
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.files.verdict_document import (
     CheckResult,
@@ -40,20 +42,20 @@ from chaosctl.recording.files.verdict_document import (
 )
 from chaosctl.recording.recording import Recording
 from chaosctl.reports.details.anomalies import (
+    denied_anomalies,
     failed_checks,
     found_anomalies,
     is_about_consistency,
     is_data_intact,
     main_anomaly,
     may_hide_loss,
-    ruled_out_anomalies,
 )
 from chaosctl.reports.details.tables import overall_value, unit_of
 from chaosctl.reports.screen.clients import brief_clauses, clients_clause, requests_clause
 from chaosctl.reports.screen.layout import COLUMNS, INDENT
 from chaosctl.reports.screen.origin import origin_clauses
 from chaosctl.reports.screen.values import NOT_MEASURED, measured_text
-from chaosctl.reports.timeline.facts import roles_at
+from chaosctl.reports.timeline.facts import leader_role_at
 from chaosctl.reports.wording.fault_text import past_fault_clause
 from chaosctl.reports.wording.formatting import join_nonempty
 from chaosctl.reports.wording.threshold_text import missed_limit_text, scope_text, threshold_text
@@ -67,7 +69,7 @@ MAX_CAUSES = 2
 
 CONSISTENT = "the data stayed consistent"
 NOTHING_WRONG = "no wrong data was seen"
-CONSISTENT_IN_THE_END = "the data ended consistent"
+LOSS_NOT_RULED_OUT = "no response was wrong, but a lost write could have gone unnoticed"
 
 
 def answer_of(run: StoredRun, *, names_all_damage: bool = False) -> str:
@@ -162,11 +164,9 @@ def _brief_reason(run: StoredRun, verdict: VerdictDocument) -> str:
 
 def _brief_pass(run: StoredRun) -> str:
     parts = [f"checks passed (allowed: {anomaly.text})" for anomaly in found_anomalies(run)[:1]]
-    if (data := data_clause(run)) == CONSISTENT:
-        parts = ["data consistent"]
-    elif data.startswith(CONSISTENT_IN_THE_END):
-        parts = ["ended consistent"]
-    return ", ".join([*parts, *brief_clauses(run)]) or data
+    if not parts and _proof_of(run) is _Proof.DATA:
+        parts = ["ended consistent" if _fractured_reads(run) else "data consistent"]
+    return ", ".join([*parts, *brief_clauses(run)]) or data_clause(run)
 
 
 def has_tested_nothing(run: StoredRun) -> bool:
@@ -226,8 +226,7 @@ def _first_failed(run: StoredRun, *, is_about_data: bool) -> str:
 def _with_causes(recording: Recording, faults: Sequence[FaultPeriod], outcome: str) -> str:
     """Tell a single fault before its outcome, or only name the faults if the sentence would not fit on a line."""
     first = faults[0]
-    roles = roles_at(recording, first.row, first.start_ns)
-    leaders = {node: "leader" for node, role in roles.items() if role.startswith("leader")}
+    leaders = leader_role_at(recording, first.row, first.start_ns)
     event = past_fault_clause(first.row, recording.info.nodes, leaders)
     if len(faults) == 1 and len(f"{INDENT}{event}, so {outcome}.") <= COLUMNS:
         return f"{event}, so {outcome}"
@@ -268,34 +267,65 @@ def _damage_clause(damage: Damage) -> str:
     return replace(damage, effect=predicate, out_of=out_of).text
 
 
-def _intact_data_clause(run: StoredRun) -> str:
-    """Return what a run without any anomaly has proven, or ""."""
+class _Proof(Enum):
+    """What the checks of a run without any anomaly have shown."""
+
+    NOT_CHECKED = auto()
+    UNDECIDED = auto()
+    ELECTIONS = auto()
+    """The system stores no data."""
+    PROTOCOL = auto()
+    """Only rules of the protocol were checked."""
+    RESPONSES = auto()
+    """No response was wrong, but a lost write could have gone unnoticed."""
+    DATA = auto()
+
+
+def _proof_of(run: StoredRun) -> _Proof:
     recording = run.recording
     checks = run.verdict.checks.values() if run.verdict else []
     results = [check.result for check in checks if is_about_consistency(check)]
     if not results:
-        return "the data was not checked"
+        return _Proof.NOT_CHECKED
     if Verdict.UNKNOWN in results or not recording.complete:
-        return ""
+        return _Proof.UNDECIDED
     if recording.info.data_type in ELECTION_DATA_TYPES:
-        return _leaders_clause(run)
+        return _Proof.ELECTIONS
     if all(check.rank is not Rank.DATA for check in checks):
-        is_undeclared = recording.info.semantics is None and DURABILITY in skipped_checks(recording)
-        return _leaders_clause(run) or (_consistent_data_clause(run) if is_undeclared else NOTHING_WRONG)
-    return _consistent_data_clause(run)
+        return _Proof.PROTOCOL
+    if may_hide_loss(run) or DURABILITY in skipped_checks(recording):
+        return _Proof.RESPONSES
+    return _Proof.DATA
 
 
-def _consistent_data_clause(run: StoredRun) -> str:
-    if may_hide_loss(run) or DURABILITY in skipped_checks(run.recording):
-        return "no response was wrong, but a lost write could have gone unnoticed"
-    if (fractured := overall_value(run, "fractured-reads")) and fractured.value:
-        return partial_reads_clause(measured_text(run, "fractured-reads", fractured))
-    return CONSISTENT
+def _intact_data_clause(run: StoredRun) -> str:
+    """Return what a run without any anomaly has proven, or ""."""
+    match _proof_of(run):
+        case _Proof.NOT_CHECKED:
+            return "the data was not checked"
+        case _Proof.UNDECIDED:
+            return ""
+        case _Proof.ELECTIONS:
+            return _leaders_clause(run)
+        case _Proof.PROTOCOL:
+            is_undeclared = run.recording.info.semantics is None and DURABILITY in skipped_checks(run.recording)
+            return _leaders_clause(run) or (LOSS_NOT_RULED_OUT if is_undeclared else NOTHING_WRONG)
+        case _Proof.RESPONSES:
+            return LOSS_NOT_RULED_OUT
+        case _Proof.DATA:
+            fractured = _fractured_reads(run)
+            return partial_reads_clause(measured_text(run, "fractured-reads", fractured)) if fractured else CONSISTENT
+
+
+def _fractured_reads(run: StoredRun) -> MeasuredValue | None:
+    """Return the ratio of the reads that saw a partial commit, or None if none did."""
+    fractured = overall_value(run, "fractured-reads")
+    return fractured if fractured and fractured.value else None
 
 
 def partial_reads_clause(share: str) -> str:
     """Return what happened to the data of a design that passes although it shows partial commits."""
-    return f"{CONSISTENT_IN_THE_END}, but {share} of the reads saw a partial commit, as designed"
+    return f"the data ended consistent, but {share} of the reads saw a partial commit, as designed"
 
 
 def _leaders_clause(run: StoredRun) -> str:
@@ -309,7 +339,7 @@ def _leaders_clause(run: StoredRun) -> str:
 
 
 def _has_idle_stale_leader(run: StoredRun) -> bool:
-    return f"no {Fencing.anomaly.text}" in ruled_out_anomalies(run)
+    return Fencing.anomaly in denied_anomalies(run)
 
 
 # Thresholds.

@@ -15,7 +15,7 @@ from chaosctl.reports.details.anomalies import failed_checks, found_anomalies, r
 from chaosctl.reports.details.tables import unit_of
 from chaosctl.reports.screen.blocks import STRIP_CELLS, GateLine
 from chaosctl.reports.screen.layout import COLUMNS, GAP, INDENT
-from chaosctl.reports.screen.values import NOT_MEASURED, left_out_words, measured_text
+from chaosctl.reports.screen.values import NOT_MEASURED, excluded_clients_text, measured_text
 from chaosctl.reports.wording.formatting import join_nonempty
 from chaosctl.reports.wording.threshold_text import threshold_text
 from chaosctl.support.text import as_clause, printable, text_width
@@ -34,7 +34,7 @@ def gate_of(run: StoredRun) -> list[GateLine]:
     lines = [*_missing_failures(run, verdict), *_failed_checks(run), *_undecided_checks(verdict)]
     for threshold in verdict.thresholds:
         value = measured_text(run, threshold.metric, threshold) or NOT_MEASURED
-        value = join_nonempty(", ", value, left_out_words(run, threshold))
+        value = join_nonempty(", ", value, excluded_clients_text(run, threshold))
         lines.append(GateLine(threshold.result, threshold_text(threshold, unit_of(run, threshold.metric)), value))
     lines += _passed_checks(run, verdict)
     if verdict.verdict is Verdict.PASS and not verdict.thresholds and not run.recording.info.load.is_scripted:

@@ -19,7 +19,7 @@ from chaosctl.analysis.facts.run.steps import early_stop
 from chaosctl.analysis.findings.gravity import Gravity, gravity_of
 from chaosctl.analysis.metrics.demand import demand_of
 from chaosctl.analysis.metrics.outages import outages_of
-from chaosctl.analysis.verdict.fault_effects import UNSEEN
+from chaosctl.analysis.verdict.fault_effects import UNSEEN, unreported_missed_starts
 from chaosctl.analysis.verdict.leftover_faults import leftover_faults
 from chaosctl.experiment.suggestions import join_names
 from chaosctl.recording.event_types.runner import FaultLengthened, PowerNotCut, QuickPlan, RateChosen, ScenarioLearned
@@ -125,13 +125,13 @@ def _revisions(run: StoredRun) -> str:
 
 def _notes_on_verdict(run: StoredRun, verdict: VerdictDocument) -> list[NoteLine]:
     """Return what the answer and the gate leave out of the reasons for a verdict."""
-    further_reasons = [reason for reason in verdict.reasons if reason not in verdict.why]
     if verdict.verdict is not Verdict.UNKNOWN:
-        notes = _labelled(DETAIL, further_reasons)
+        notes = _labelled(DETAIL, verdict.reasons)
         if verdict.verdict is not verdict.expected and verdict.expected is not Verdict.PASS:
             label = DETAIL if run.experiment.expect.violates else "Why"  # The gate names such checks.
             notes += _labelled(label, [f'The file expects the verdict "{verdict.expected}".'])
         return notes
+    further_reasons = [reason for reason in verdict.reasons if reason != verdict.reasons[0]]  # That is the answer.
     if leftover_faults(run.recording):  # The detail is the error of `end`, and the first line says what to do.
         return _labelled("Trouble", [verdict.detail, *further_reasons])
     advice = join_sentences(verdict.detail, verdict.advice)
@@ -274,9 +274,8 @@ def _further_causes(run: StoredRun, verdict: VerdictDocument) -> Iterator[str]:
 def _details(run: StoredRun, verdict: VerdictDocument) -> Iterator[str]:
     recording = run.recording
     load = recording.info.load
-    for row in recording.faults:
-        if row.phase == "never" and row.why not in " ".join(verdict.reasons):
-            yield f'Fault "{row.name}" did not start: {row.why}.'
+    for row in unreported_missed_starts(recording, verdict.reasons):
+        yield f'Fault "{row.name}" did not start: {row.why}.'
     yield verdict.disturbance
     yield from node_problems(run)
     if load.default_rate and not load.is_rate_lowered:

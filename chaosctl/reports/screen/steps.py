@@ -22,7 +22,7 @@ from itertools import product
 from operator import itemgetter
 from typing import NamedTuple
 
-from chaosctl.analysis.facts.consensus.leadership import successor_terms
+from chaosctl.analysis.facts.consensus.leadership import successor_terms, terms_of
 from chaosctl.analysis.facts.requests.request_flow import CLIENT
 from chaosctl.analysis.facts.run.phases import FaultPeriod
 from chaosctl.analysis.findings.suspects import suspects_of_check
@@ -41,7 +41,7 @@ from chaosctl.reports.sequence.excerpt.scope import telling_calls
 from chaosctl.reports.sequence.of_run import diagram_of
 from chaosctl.reports.sequence.steps import Arrow, Note, StepRank
 from chaosctl.reports.sequence.words import circumstances_of
-from chaosctl.reports.timeline.facts import facts_about_faults, roles_at
+from chaosctl.reports.timeline.facts import facts_about_faults, leader_role_at, role_names, roles_at
 from chaosctl.reports.wording.fault_text import fault_clause, past_fault_clause
 from chaosctl.reports.wording.formatting import time_text
 from chaosctl.support.errors import BadInput
@@ -70,6 +70,12 @@ class _Moment(NamedTuple):
     text: str
     place: int = 0
     """Its order within one instant: -2 for a fault or its end, -1 for a reaction, 1 for a fault that a step set off."""
+    new_leader: str = ""
+    """The node whose election it tells, if any."""
+
+    def repeats(self, other: "_Moment") -> bool:
+        """Return whether it tells the same as another step, which may have more words for an election."""
+        return self.text == other.text or (bool(self.new_leader) and self.new_leader == other.new_leader)
 
 
 class _Reaction(IntEnum):
@@ -131,6 +137,7 @@ def _when(run: StoredRun, time_ns: int) -> str:
 def _evidence(recording: Recording, check: CheckResult, diagram: Diagram) -> list[_Moment]:
     """Return the evidence that has a time, in order."""
     clients = tuple({f"{row.client} " for row in recording.operations if row.client})
+    elections = {term.start_ns: term.node for term in terms_of(recording)}
     moments: list[_Moment] = []
     for time_ns, piece in _timed_pieces(recording, check, diagram):
         text = piece.untimed_text or piece.text
@@ -138,7 +145,8 @@ def _evidence(recording: Recording, check: CheckResult, diagram: Diagram) -> lis
             text = f"client {text}"
         if any(text == earlier.text for earlier in moments):
             text += " again"
-        moments.append(_Moment(time_ns, text))
+        elected = elections.get(time_ns, "") if piece.events else ""
+        moments.append(_Moment(time_ns, text, new_leader=elected))
     return moments
 
 
@@ -203,8 +211,9 @@ def _fault_text(recording: Recording, fault: FaultPeriod) -> str:
     """Return a clause such as `n2 (voter) crashed after sending "vote"`, with the roles for which there is room."""
     row = fault.row
     roles = roles_at(recording, row, row.time)
-    leaders = {node: role for node, role in roles.items() if role == "leader"}
-    has_one_role = len(row.targets) == 1 and " and " not in roles.get(row.targets[0], "")
+    leaders = leader_role_at(recording, row, row.time)
+    target = row.targets[0] if len(row.targets) == 1 else None
+    has_one_role = target is not None and (target in leaders or len(role_names(recording.info, target)) <= 1)
     # A user's fault has words only in the present tense, and they say more than its name.
     describe = fault_clause if isinstance(row.fault, ForeignFault) else past_fault_clause
     for shown_roles in (roles if has_one_role and not row.partitioned_links else leaders, leaders, {}):
@@ -237,7 +246,7 @@ def _reactions(
 
     reactions: list[_Moment] = []
     for _, moment in sorted(found, key=itemgetter(0)):
-        if not any(told.text.startswith(moment.text) for told in [*evidence, *reactions]):
+        if not any(moment.repeats(other) for other in [*evidence, *reactions]):
             reactions.append(moment)
     return reactions
 
@@ -249,7 +258,7 @@ def _failovers(
     changes = [term for term in successor_terms(recording) if term.start_ns <= until_ns]
     for fault in faults:
         if term := next((term for term in changes if term.start_ns >= fault.start_ns), None):
-            yield _Reaction.FAILOVER, _Moment(term.start_ns, f"{term.node} became leader", -1)
+            yield _Reaction.FAILOVER, _Moment(term.start_ns, f"{term.node} became leader", -1, term.node)
 
 
 def _ends_of(recording: Recording, faults: Sequence[FaultPeriod], until_ns: int) -> Iterator[tuple[_Reaction, _Moment]]:
@@ -266,8 +275,10 @@ def _of_event(recording: Recording, note: Note, since_ns: int) -> Iterator[tuple
         return
     if any((death.node, death.time) == (note.lifelines[0], note.time_ns) for death in events_of(recording, Died)):
         return  # What a node reports in the step that ends it may be wrong, and must not seem the cause.
-    text = "became leader" if note.topic == recording.info.leader_event else note.text
-    moment = _Moment(note.time_ns, f"{note.lifelines[0]} {text}", -1)
+    node = note.lifelines[0]
+    moment = _Moment(note.time_ns, f"{node} {note.text}", -1)
+    if note.topic == recording.info.leader_event:
+        moment = _Moment(note.time_ns, f"{node} became leader", -1, node)
     if note.topic == "answered_early":
         yield _Reaction.EARLY_RESPONSE, moment
     elif note.topic in recording.info.vocabulary.event_captions:

@@ -2,9 +2,8 @@
 
 from collections.abc import Sequence
 
-from chaosctl.analysis.metrics.outages import outages_of
 from chaosctl.analysis.metrics.recovery_point import ALL_DATA
-from chaosctl.analysis.verdict.thresholds import region_of, threshold_of
+from chaosctl.analysis.verdict.thresholds import excludes_isolated_clients, region_of, threshold_of
 from chaosctl.recording.files.measurements import MeasuredValue, RunMetrics
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.files.verdict_document import ThresholdResult
@@ -17,7 +16,7 @@ PHASE_HEADINGS = {"before": "before", "faults": "during faults", "after": "after
 
 
 def measured_text(run: StoredRun, metric: str, measured: MeasuredValue | ThresholdResult | None) -> str:
-    """Return one value of a metric with the sign of its doubt, or "" if there is no value.
+    """Return one value of a metric with its bounds, or "" if there is no value.
 
     If a threshold has got the value of the worst region, the text names it, as in "3.01–3.05 s in west".
     """
@@ -33,12 +32,10 @@ def measured_text(run: StoredRun, metric: str, measured: MeasuredValue | Thresho
     return f"{text} in {source.region}" if source.region and not measured.region else text
 
 
-def left_out_words(run: StoredRun, threshold: ThresholdResult) -> str:
-    """Return whose outage a threshold on the downtime of the system has not counted, or "" if all clients count."""
-    is_of_system = threshold.metric == "downtime" and not threshold.side and not threshold.region
-    if not is_of_system or threshold.value is None or run.experiment.workload.regions:
-        return ""
-    return "without the isolated minority" if outages_of(run.recording).has_isolated_clients else ""
+def excluded_clients_text(run: StoredRun, threshold: ThresholdResult) -> str:
+    """Return whose outage a threshold has not counted, or "" if all clients count."""
+    is_excluding = excludes_isolated_clients(threshold, run.recording, run.experiment.workload.regions)
+    return "without the isolated minority" if is_excluding else ""
 
 
 def _source_of(threshold: ThresholdResult, metrics: RunMetrics, regions: Sequence[str]) -> MeasuredValue:
@@ -53,6 +50,7 @@ def number_text(run: StoredRun, metric: str, measured: MeasuredValue | Threshold
     """Return a value, with the digits that the thresholds on its metric need. The run need not have ended."""
     limits = limits_on(metric, run.thresholds)
     value = measured.value or 0
-    if isinstance(measured, MeasuredValue) and metric == "availability" and measured.is_lower_bound:
+    # A lower bound of a ratio would seem worse than it may be, so it gets its upper bound too, if that is known.
+    if isinstance(measured, MeasuredValue) and unit == "share" and "at_most" in measured.extra:
         return bounds_text((value, measured.extra["at_most"]), unit, limits)
     return bounds_text(measured.bounds or (value, value), unit, limits, is_open=measured.is_lower_bound)

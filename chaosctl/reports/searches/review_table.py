@@ -84,7 +84,8 @@ def _wait_lines(design: ReviewedDesign, cells: Sequence[ReviewCell]) -> Iterator
     for name in dict.fromkeys(harm["name"] for cell in cells for harm in cell["harms"]):
         if name != DOWNTIME:
             times = [_lasting_harm(cell, name) for cell in cells]
-            total = FOR_EVER if FOR_EVER in times else _sum_text(design["year"]["harms_s"].get(name), unit_s=1)
+            is_permanent = any(_is_permanent(cell, name) for cell in cells)
+            total = FOR_EVER if is_permanent else _sum_text(design["year"]["harms_s"].get(name), unit_s=1)
             yield MatrixLine(labels.get(name, printable(name)), times, total)
 
 
@@ -96,8 +97,9 @@ def _downtime(cell: ReviewCell) -> str:
     harm = _harm(cell, DOWNTIME)
     if harm is None:
         return ""
-    text = _lasting_harm(cell, DOWNTIME) or _time_text(harm["seconds"])
-    return "" if text == UNKNOWN and cell["verdict"] == "unknown" else text  # Its sign says that.
+    if cell["verdict"] == "unknown" and not _is_known_time(harm["seconds"]):  # Its sign says that.
+        return ""
+    return _lasting_harm(cell, DOWNTIME) or _time_text(harm["seconds"])
 
 
 def _lasting_harm(cell: ReviewCell, name: str) -> str:
@@ -105,15 +107,20 @@ def _lasting_harm(cell: ReviewCell, name: str) -> str:
     harm = _harm(cell, name)
     if harm is None:
         return ""
-    if name == CONVERGENCE and cell["permanent_damage"]:  # The metric ends with the run, but the damage does not.
+    if _is_permanent(cell, name):
         return FOR_EVER
     seconds = harm["seconds"]
-    if seconds is None or _time_text(seconds) == UNKNOWN:
+    if seconds is None or not _is_known_time(seconds):
         return UNKNOWN
     is_within_budget = all(each["result"] == "pass" for each in cell["thresholds"] if each["metric"] == name)
     if is_within_budget and not harm["grows"] and seconds["high"] is not None:
         return ""
     return join_nonempty(" ", printable(", ".join(harm["regions"])), _time_text(seconds))
+
+
+def _is_permanent(cell: ReviewCell, name: str) -> bool:
+    """Return whether a harm never ends. Its metric ends with the run, but permanent damage does not."""
+    return name == CONVERGENCE and bool(cell["permanent_damage"]) and _harm(cell, name) is not None
 
 
 def _partial_outage(cell: ReviewCell) -> str:
@@ -132,6 +139,16 @@ def _lost_writes(cell: ReviewCell) -> str:
     return _time_text(cell["rpo_s"]) if cell["rpo_s"] else _count_text(count)
 
 
+def _shows_loss(cell: ReviewCell) -> bool:
+    """Return whether a cell has a known amount of lost writes."""
+    count = cell["lost_writes"]
+    if cell["loses_all_data"]:
+        return True
+    if count is None or count == Estimate(low=0, high=0):
+        return False
+    return _is_known_time(cell["rpo_s"]) if cell["rpo_s"] else _is_known_count(count)
+
+
 def _failed_seeds(cell: ReviewCell) -> str:
     failed = UNKNOWN if cell["verdict"] == "unknown" else cell["failed_seeds"]  # An undecided seed may have failed.
     return f"{failed} of {cell['seeds']}" if cell["seeds"] > 1 else ""
@@ -142,7 +159,7 @@ def _other_failures(cell: ReviewCell) -> str:
     explained = {*LOSS_METRICS, *(harm["name"] for harm in cell["harms"])}
     missed = [each["metric"] for each in cell["thresholds"] if each["result"] == "fail"]
     names = [metric for metric in missed if metric not in explained]
-    if _lost_writes(cell) in ("", UNKNOWN) and not cell["permanent_damage"]:
+    if not _shows_loss(cell) and not cell["permanent_damage"]:
         names = [*cell["failed_checks"], *names]
     return printable(names[0]) if names else ""
 
@@ -202,14 +219,22 @@ def _worst(thresholds: Sequence[DesignThreshold]) -> Verdict:
 # Numbers.
 
 
+def _is_known_time(seconds: Estimate | None) -> bool:
+    """Return whether a time has bounds that say anything. A lower bound below a millisecond does not."""
+    return seconds is not None and (seconds["high"] is not None or seconds["low"] * MS_PER_S >= 1)
+
+
+def _is_known_count(count: Estimate) -> bool:
+    return count["high"] is not None or count["low"] >= 1
+
+
 def _time_text(seconds: Estimate | None, *, has_hours: bool = True) -> str:
-    """Return the bounds of a time. A lower bound of nothing says nothing, so it is unknown."""
-    if seconds is None:
+    """Return the bounds of a time."""
+    if seconds is None or not _is_known_time(seconds):
         return UNKNOWN
     low, high = seconds["low"], seconds["high"]
     if high is None and low < 1:
-        low_ms = math.floor(low * MS_PER_S)
-        return f"≥ {low_ms} ms" if low_ms else UNKNOWN
+        return f"≥ {math.floor(low * MS_PER_S)} ms"
     return long_time_text(low, high, has_hours=has_hours)
 
 
@@ -239,7 +264,7 @@ def _sum_text(total: Estimate | None, unit_s: int) -> str:
 def _count_text(count: Estimate) -> str:
     """Return a count with one digit, because seeds differ by a third."""
     low, high = count["low"], count["high"]
-    if high is None and low < 1:
+    if not _is_known_count(count):
         return UNKNOWN
     if high is None:
         step = 10 ** math.floor(math.log10(low))

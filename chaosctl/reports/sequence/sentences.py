@@ -32,8 +32,10 @@ def sentence_of(steps: Sequence[Step], nodes: Sequence[str]) -> str:
     first = steps[0]
     clauses = [_clause(first, nodes)]
     for previous, step in pairwise(steps):
-        name = previous.text.partition(", ")[0]  # Several events of one kind need their name only once.
-        clauses.append(_clause(step, nodes).removeprefix(name + ", "))
+        if isinstance(step, Note) and isinstance(previous, Note) and step.details and step.heading == previous.heading:
+            clauses.append(step.details)  # Several events of one kind need their name only once.
+        else:
+            clauses.append(_clause(step, nodes))
     actors = _names(first, actors_of(first), nodes)
     return join_nonempty(" " if isinstance(first, Arrow) else ": ", actors, "; ".join(clauses))
 

@@ -125,6 +125,9 @@ class Note(_Step):
 
     lifelines: tuple[str, ...] = ()
     text: str
+    heading: str = ""
+    details: str = ""
+    """In a trace, the two parts of an event's text, such as "confirms" and "gid=c3-1"."""
     kind: NoteKind = "event"
     is_evidence: bool = False
     rank: StepRank = StepRank.STEP

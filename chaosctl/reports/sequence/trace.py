@@ -242,10 +242,13 @@ class TraceSteps:
 
     def _of_event(self, event: Emitted) -> Note:
         words = full_event_words(event.row, self._info)
+        remark = " (repeats)" if event in self._repeated else ""
         return Note(
             time_ns=event.row.time,
             lifelines=(event.node,),
-            text=f"{words} (repeats)" if event in self._repeated else words,
+            text=words.text + remark,
+            heading=words.heading,
+            details=words.details + remark if words.details else "",
             kind=event_kind(event.row, self._info),
             is_evidence=event in self._cited,
             rank=self._rank_of(event),
