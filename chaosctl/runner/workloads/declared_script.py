@@ -1,12 +1,12 @@
 """Builds the model checker's script for a workload that brings none, from its `Semantics` and from drawn operations.
 
 A bug shows only if reads and writes meet on one object, which random draws from many keys rarely do. So registers,
-sets, counters and queues get the same sequence of verbs as the built-in workload of that data type, on one key. Only
-the names of the operations and the written values are the workload's own.
+sets, counters and queues get the same sequence of verbs as the built-in workload of that data type, on one key, and
+transactions get the same five on two keys. Only the names, the keys and the written values are the workload's own.
 """
 
 from collections import defaultdict
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Sequence
 from itertools import cycle, zip_longest
 from typing import Any
 
@@ -28,7 +28,26 @@ ALTERNATING_LENGTH = 6
 
 def declared_script(workload: Workload, drawn: list[Invocation]) -> list[Invocation]:
     """Return a few operations that conflict. `drawn` are operations with which the load could begin."""
-    return _script_by_verbs(workload, drawn) or _alternating_script(workload, drawn)
+    script = _script_by_verbs(workload, drawn) or _script_of_transactions(workload.semantics, drawn)
+    return script or _alternating_script(workload, drawn)
+
+
+def transactions_on_two_keys(write: str, keys: Sequence[Any], values: Sequence[Any]) -> list[list[list[Any]]]:
+    """Return the micro-operations of five transactions. `write` is "w" or "append".
+
+    Together with the first transaction, the second can show a lost update, and the third a write skew. The last two
+    only read both keys.
+    """
+    x, y = keys
+    first, second = values
+    read_x, read_y = ["r", x, None], ["r", y, None]
+    return [
+        [read_x, read_y, [write, x, first]],
+        [read_x, [write, x, second], [write, y, first]],
+        [read_x, read_y, [write, y, second]],
+        [read_x, read_y],
+        [read_y, read_x],
+    ]
 
 
 def objects_written(workload: Workload, invocation: Invocation) -> list[Any]:
@@ -43,7 +62,7 @@ def _keys_in(semantics: Semantics | None, invocation: Invocation, *, only_writte
         return [None]
     verb = semantics.verbs.get(invocation.f)
     match verb, invocation.value:
-        case "txn", [*parts] if all(isinstance(part, list | tuple) and len(part) == 3 for part in parts):
+        case "txn", [*parts] if _are_micro_operations(parts):
             return [key for f, key, _ in parts if f != "r" or not only_written]
         case "send", [key, _]:
             return [key]
@@ -137,6 +156,30 @@ class _OneObject:
 
 def _has_pair(invocation: Invocation) -> bool:
     return isinstance(invocation.value, list | tuple) and len(invocation.value) == 2
+
+
+def _script_of_transactions(semantics: Semantics | None, drawn: list[Invocation]) -> list[Invocation]:
+    """Return `transactions_on_two_keys`, or [] unless the draws write at least two keys and two values."""
+    if semantics is None:
+        return []
+    transactions = [each for each in drawn if semantics.verbs.get(each.f) == "txn"]
+    writes: list[Sequence[Any]] = []
+    for transaction in transactions:
+        if not _are_micro_operations(transaction.value):
+            return []
+        writes += [part for part in transaction.value if part[0] != "r"]
+    keys = _distinct_values([key for _f, key, _value in writes], invisible=None)
+    values = _distinct_values([value for _f, _key, value in writes], invisible=None)
+    if len(keys) < 2 or len(values) < 2:
+        return []
+    writer = next(each for each in transactions if _keys_in(semantics, each, only_written=True))
+    return [replace(writer, value=parts) for parts in transactions_on_two_keys(writes[0][0], keys[:2], values[:2])]
+
+
+def _are_micro_operations(parts: object) -> bool:
+    if not isinstance(parts, list | tuple):
+        return False
+    return all(isinstance(part, list | tuple) and len(part) == 3 for part in parts)
 
 
 def _distinct_values(values: list[Any], invisible: object) -> list[Any]:

@@ -72,20 +72,34 @@ def test_a_declaration_gives_the_steps_of_the_built_in_workload_on_one_key(decla
     assert all(value[0] == written[0] for verb, value in steps if verb == "cas")
 
 
-def test_transactions_that_share_a_key_alternate_with_reads_of_it():
+@pytest.mark.parametrize(("data_type", "write"), [("list-append", "append"), ("rw-register", "w")])
+def test_declared_transactions_are_those_of_the_built_in_workload(data_type, write):
     values = count(1)
 
     class Mine(Workload):
         operations = ("run",)
-        semantics = Semantics("list-append", {"run": "txn"})
+        semantics = Semantics(data_type, {"run": "txn"})
 
-        def next(self, _client, random):
-            key = random.randrange(20)
-            return Invocation("run", [random.choice((["r", key, None], ["append", key, next(values)]))])
+        def next(self, client, random):
+            return Invocation("run", [["r", random.randrange(1000), None], [write, client, next(values)]])
 
-    parts = [each.value[0] for each in script_of(Mine)]
-    assert [f for f, _key, _value in parts] == ["append", "r"] * 3
-    assert len({key for _f, key, _value in parts}) == 1
+    expected = script_of(load_workload(f"txn-{data_type}"))
+    assert [(each.value, each.node) for each in script_of(Mine)] == [(each.value, each.node) for each in expected]
+
+
+def test_the_sends_to_one_log_alternate_with_polls_of_it():
+    class Mine(Workload):
+        operations = ("put", "fetch")
+        read_only = frozenset({"fetch"})
+        semantics = Semantics("log", {"put": "send", "fetch": "poll"})
+
+        def next(self, client, random):
+            key = str(random.randrange(20))
+            return random.choice((Invocation("put", [key, client]), Invocation("fetch", {key: 0})))
+
+    script = script_of(Mine)
+    assert [each.f for each in script] == ["put", "fetch"] * 3
+    assert len({next(iter(each.value)) for each in script}) == 1
 
 
 def test_values_that_contradict_the_declaration_stay_as_they_are():
