@@ -4,12 +4,15 @@ import csv
 import json
 import re
 import shutil
+import tracemalloc
 from datetime import date, timedelta
 from pathlib import Path
 
 import jsonschema
 import pytest
 
+from chaosctl.reports.html.index import write_index
+from chaosctl.reports.run_history.runs import read_history
 from tests.cli.ci_results import PASSING_EXPERIMENT
 from tests.cli.commands import chaosctl, run_chaosctl, stdout_of, write
 from tests.logs import renew_digests
@@ -23,7 +26,15 @@ def run_on(day, more="", options=""):
     """Run the experiment, and date its folder to this day of 2026, from 0."""
     write({"good.toml": PASSING_EXPERIMENT + more})
     chaosctl(f"run --simulate -q good.toml {options}")
-    return (EXPERIMENT / "latest").resolve().rename(folder_of(day))
+    return date_to(day, (EXPERIMENT / "latest").resolve().rename(folder_of(day)))
+
+
+def date_to(day, folder):
+    metadata = json.loads((folder / "run.json").read_text())
+    metadata["started_at"] = f"{date(2026, 1, 1) + timedelta(day)}T02:00:00.000000Z"
+    (folder / "run.json").write_text(json.dumps(metadata))
+    renew_digests(folder)
+    return folder
 
 
 def folder_of(day):
@@ -106,7 +117,7 @@ def test_bounds_stay_bounds():
 )
 @pytest.mark.parametrize("damage", [Path.unlink, lambda path: path.write_text("[")], ids=["lost", "cut"])
 def test_a_damaged_run_is_named_and_is_no_pass(day, file, damage):
-    shutil.copytree(run_on(0), folder_of(1))
+    date_to(1, shutil.copytree(run_on(0), folder_of(1)))
     damage(folder_of(day) / file)
 
     assert [row["verdict"] for row in rows()] == ["error" if each == day else "pass" for each in (0, 1)]
@@ -116,7 +127,7 @@ def test_a_damaged_run_is_named_and_is_no_pass(day, file, damage):
 
 @pytest.mark.thorough
 def test_a_changed_log_takes_the_pass_from_the_newest_run_as_in_its_report():
-    shutil.copytree(run_on(0), folder_of(1))
+    date_to(1, shutil.copytree(run_on(0), folder_of(1)))
     for day in (0, 1):
         (folder_of(day) / "history.jsonl").unlink()
     assert [(row["verdict"], row["caveat"]) for row in rows()] == [("pass", "missing-logs"), ("error", "damaged")]
@@ -127,7 +138,7 @@ def test_many_runs_fit_on_one_screen_which_keeps_the_one_failure_and_the_commit_
     good, bad = run_on(0), run_on(50, TOO_SLOW)
     for day in range(100):
         if folder_of(day) not in (good, bad):
-            shutil.copytree(good, folder_of(day))
+            date_to(day, shutil.copytree(good, folder_of(day)))
         plant(folder_of(day), commit=f"{day:07}", downtime={"value": (0.3 if day < 11 else 0.6) + day % 3 / 100})
 
     screen = stdout_of("report --history good")
@@ -160,3 +171,59 @@ def test_the_csv_of_a_name_has_only_its_newest_run_and_points_out_other_failures
     result = chaosctl("report --csv good")
     assert {row["run"] for row in csv.DictReader(result.stdout.splitlines())} == {str(newest)}
     assert str(folder_of(0)) in result.stderr
+
+
+def test_a_history_keeps_only_a_small_summary_of_each_run():
+    """3,000 runs must fit into 200 MB together with chaosctl itself. The files of one run take over 100 kB."""
+    first = run_on(0)
+
+    def peak_bytes(count):
+        for day in range(1, count):
+            shutil.copytree(first, folder_of(day), dirs_exist_ok=True)
+        tracemalloc.start()
+        try:
+            assert len(read_history(EXPERIMENT).runs) == count
+            return tracemalloc.get_traced_memory()[1]
+        finally:
+            tracemalloc.stop()
+
+    read_history(EXPERIMENT)  # Its imports are no part of a history.
+    few, many = peak_bytes(3), peak_bytes(9)
+    assert (many - few) / 6 < 10_000
+
+
+def test_a_missed_limit_has_the_words_of_the_report_of_its_run():
+    run_on(0, TOO_SLOW)
+    sentence = re.search(r"The latency.*?limit of \S+ ms", " ".join(stdout_of("report good").split()))[0]
+    assert sentence in " ".join(stdout_of("report --history good").split())
+
+
+def test_a_loss_of_all_data_is_no_number_of_seconds():
+    folder = run_on(0)
+    metric = {"unit": "s", "values": [{"value": 2, "extra": {"at_least": True, "all_data": True}}]}
+    threshold = {"metric": "recovery-point", "result": "fail", "max": 1, "value": 2, "is_lower_bound": True}
+    verdict = json.loads((folder / "verdict.json").read_text())
+    verdict |= {"verdict": "fail", "as_expected": False, "exit_code": 1, "cause": "recovery-point"}
+    (folder / "verdict.json").write_text(json.dumps(verdict | {"thresholds": [threshold]}))
+    (folder / "metrics.json").write_text(json.dumps({"recovery-point": metric}))
+    renew_digests(folder)
+
+    screen = stdout_of("report --history good")
+    assert "all data" in screen
+    assert "2.00 s" not in screen
+
+
+@pytest.mark.thorough
+def test_the_index_opens_each_run_by_a_label_of_its_own_although_the_newest_is_damaged():
+    runs = [run_on(0), run_on(1, TOO_SLOW)]
+    runs += [shutil.copytree(runs[0], EXPERIMENT / "copy"), date_to(2, shutil.copytree(runs[0], folder_of(2)))]
+    (folder_of(2) / "run.json").unlink()
+    write_index(EXPERIMENT.parent)
+
+    page = Path("results/index.html").read_text(encoding="utf-8")
+    assert "CANNOT BE READ" in page
+    assert "<circle" in page
+    links = dict(re.findall(r'<li><a href="(.*?)">(.*?)</a>', page))
+    assert {Path("results", link) for link in links} == {run / "report.html" for run in runs[:3]}
+    assert len(set(links.values())) == 3
+    assert all(Path("results", link).is_file() for link in links)

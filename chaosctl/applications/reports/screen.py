@@ -19,7 +19,7 @@ from pathlib import Path
 from chaosctl.applications.oracle.verdict.causes import answer_line
 from chaosctl.applications.records.exploration import ApplicationExploration, Finding
 from chaosctl.applications.reports.findings_text import place_of
-from chaosctl.recording.files.folder import is_latest
+from chaosctl.recording.files.run_lookup import is_latest
 from chaosctl.recording.files.verdict_document import Verdict
 from chaosctl.reports.screen.blocks import GateLine, Headline, NextCommand, NoteLine, Screen, StepLine, ValueTable
 from chaosctl.reports.screen.gate import listed

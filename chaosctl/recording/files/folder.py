@@ -17,7 +17,7 @@
                 reproduction.toml                                                 after a failure in `explore`
                 nodes/n1/stderr.log, stderr.times                                 what a node printed, and when
 
-`run_lookup.py` finds a run in this layout, and `stored_run.py` reads a whole one.
+`run_order.py` orders the runs in this layout, `run_lookup.py` finds one, and `stored_run.py` reads a whole one.
 
 Several commands may use one folder at the same time. Each run has a folder of its own, and a file that they share is
 replaced whole, so the last writer wins.
@@ -160,14 +160,6 @@ def point_latest_at(folder: Path) -> None:
         os.replace(temporary, latest)
     except OSError:  # In copied results, `latest` may be a real folder. The run works without the link.
         temporary.unlink(missing_ok=True)
-
-
-def is_latest(folder: Path) -> bool:
-    """Return whether `latest`, as a link or as a text file, points at this run."""
-    latest = folder.parent / LATEST_LINK
-    if latest.is_file():
-        return read_log_tail(latest) == [folder.name]
-    return latest.resolve() == folder.resolve()
 
 
 def _write_atomically(path: Path, data: bytes) -> None:

@@ -12,6 +12,7 @@ newer run replaces them.
 import os
 from collections.abc import Sequence
 from contextlib import suppress
+from datetime import UTC, datetime
 from hashlib import sha256
 from pathlib import Path
 from typing import NotRequired, Self, TypedDict
@@ -20,7 +21,7 @@ import msgspec
 
 from chaosctl.experiment.library import built_in_name, built_in_names
 from chaosctl.recording.files.folder import ORIGIN_FILE, read_json, safe_join, validate_json, write_json
-from chaosctl.recording.files.run_lookup import runs_of
+from chaosctl.recording.files.run_order import runs_of
 from chaosctl.support.checkout import current_checkout
 from chaosctl.support.errors import BadInput
 from chaosctl.support.masking import mask
@@ -79,12 +80,14 @@ class OriginDocument(TypedDict):
     file: str
     options: tuple[str, ...]
     path_in_checkout: NotRequired[str]
+    written_at: NotRequired[str]
+    """In UTC, since format 6. A search writes this file when it ends, so the time places it among the runs."""
 
 
 def write_origin(folder: Path, origin: Origin) -> None:
     """Write the origin of the run or search in RESULTS/EXPERIMENT/FOLDER. Raises RunError."""
     stored = origin.as_stored(folder.parent.parent)
-    content = OriginDocument(file=stored.file, options=stored.options)
+    content = OriginDocument(file=stored.file, options=stored.options, written_at=datetime.now(UTC).isoformat())
     with suppress(ValueError):  # A built-in experiment, or a file outside the checkout.
         content["path_in_checkout"] = _path_text(Path(origin.file).relative_to(current_checkout()))
     write_json(folder / ORIGIN_FILE, content)
@@ -95,6 +98,15 @@ def read_origin(folder: Path) -> Origin | None:
     with suppress(BadInput):
         file = safe_join(folder, ORIGIN_FILE)
         return validate_json(file, read_json(file), Origin)
+    return None
+
+
+def origin_written_at(folder: Path) -> datetime | None:
+    """Return when a run began or a search ended, or None if its origin.json does not say."""
+    with suppress(BadInput, ValueError, OverflowError):
+        match read_json(safe_join(folder, ORIGIN_FILE)):
+            case {"written_at": str(time)}:
+                return datetime.fromisoformat(time).astimezone(UTC)
     return None
 
 

@@ -1,8 +1,8 @@
 """Finds the run folders that a command such as `chaosctl report` should read.
 
 Each run has a folder such as `results/bully-leader-crash/2026-07-01T120000Z-42`: experiment, start time and seed.
-Beside these folders, the link `latest` points to the newest one. Results may come from another machine, so no link may
-lead out of them.
+`run_order.py` decides which is the newest. The link `latest` beside them is for people and scripts: it may be stale, so
+we take its name to mean the newest run. Results may come from another machine, so no link may lead out of them.
 
 The user may name runs by path, by experiment or as `latest` (`find_runs`). Reports for CI cover everything that the
 previous command did, so a command with several runs or an error leaves a record of them (`CommandRuns`).
@@ -10,7 +10,6 @@ previous command did, so a command with several runs or an error leaves a record
 
 import difflib
 import os
-import re
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -28,11 +27,10 @@ from chaosctl.recording.files.folder import (
     validate_json,
     write_json,
 )
+from chaosctl.recording.files.run_order import runs_of, start_of, start_order
 from chaosctl.recording.files.stored_run import is_unexpected
 from chaosctl.support.error_messages import cannot_read
 from chaosctl.support.errors import BadInput, resolve_all
-
-RUN_NAME = re.compile(r"(\d{4}-\d\d-\d\d)T(\d\d)(\d\d)(\d\d)Z-")
 
 # Finding the runs that a user names.
 
@@ -56,23 +54,11 @@ def default_run(results: Path) -> Path:
     return _newest_run(results)
 
 
-def runs_of(experiment: Path) -> list[Path]:
-    """Return the run folders in an experiment's folder, the oldest first."""
-    return sorted(_runs_in(experiment), key=_start_order)
-
-
-def started_runs_of(experiment: Path) -> list[Path]:
-    """Like `runs_of`, but also return the folders that only have the name of a run, because their run.json is lost."""
-    named = [path for path in experiment.glob("*") if start_of(path) and path.is_dir() and not path.is_symlink()]
-    for document in ("compare.json", "review.json"):  # The folder of a comparison has such a name too.
-        named = [path for path in named if not (path / document).exists()]
-    return sorted({*named, *_runs_in(experiment)}, key=_start_order)
-
-
-def start_of(run: Path) -> str:
-    """Return "2026-07-01T12:00:00Z" for the folder "2026-07-01T120000Z-42", or "" for a name of another form."""
-    match = RUN_NAME.match(run.name)
-    return match.expand(r"\1T\2:\3:\4Z") if match else ""
+def is_latest(run: Path) -> bool:
+    """Return whether a run lies in the folder of an experiment, whose name then stands for it."""
+    if not os.path.lexists(run.parent / LATEST_LINK):
+        return False
+    return any(newest.resolve() == run.resolve() for newest in runs_of(run.parent)[-1:])
 
 
 def find_experiment_folder(name: str, results: Path) -> Path:
@@ -109,7 +95,7 @@ def _find_run(name: str, results: Path) -> Path:
             raise BadInput(f"{name}: cannot be read: {error}") from error
         runs = [run for run in found if run is not None]
         if runs:
-            return max(runs, key=_start_order)
+            return max(runs, key=start_order)
     raise _no_such_run_error(name, results)
 
 
@@ -117,7 +103,8 @@ def _run_at(folder: Path) -> Path | None:
     """Return the folder if it is a run, or else the newest run in it, if any."""
     if (folder / RUN_FILE).is_file():
         return folder
-    return max(_runs_in(folder), key=_start_order, default=None)
+    runs = runs_of(folder)
+    return runs[-1] if runs else None
 
 
 def _no_such_run_error(name: str, results: Path) -> BadInput:
@@ -140,10 +127,8 @@ def _follow_latest_link(path: Path, results: Path) -> Path:
     if path.is_symlink():
         safe_join(experiment, str(path.readlink()))  # Rejects a link to anything but a sibling.
     elif path.is_file():  # On a system without symlinks, `latest` is a file that contains the run's name.
-        path = safe_join(experiment, path.read_text(encoding="utf-8").strip())
-    elif (path / RUN_FILE).is_file():  # An upload has turned the link into a copy, which later runs cannot update.
-        return runs_of(experiment)[-1]
-    return path if path.exists() else experiment  # If its run was deleted, `latest` is the newest one that is left.
+        safe_join(experiment, path.read_text(encoding="utf-8").strip())
+    return experiment
 
 
 def _reject_links_in_results(path: Path, results: Path) -> None:
@@ -157,7 +142,7 @@ def _newest_run(results: Path) -> Path:
     runs = _all_runs(results)
     if not runs:
         raise BadInput(f"{results}: contains no runs. Run `chaosctl run EXPERIMENT` first.")
-    return max(runs, key=_start_order)
+    return max(runs, key=start_order)
 
 
 def _all_runs(results: Path) -> list[Path]:
@@ -165,30 +150,10 @@ def _all_runs(results: Path) -> list[Path]:
     try:
         for experiment in results.glob("*"):
             if not experiment.is_symlink():
-                runs += _runs_in(experiment)
+                runs += runs_of(experiment)
     except OSError as error:
         raise cannot_read(results, error) from error
     return runs
-
-
-def _runs_in(experiment: Path) -> list[Path]:
-    """Return an experiment's run folders. An upload turns `latest` into a copy, which counts only if it is alone."""
-    folders = [path.parent for path in experiment.glob(f"*/{RUN_FILE}") if not path.parent.is_symlink()]
-    originals = [folder for folder in folders if folder.name != LATEST_LINK]
-    return originals or folders
-
-
-def _start_order(run: Path) -> tuple[str, int, str]:
-    """Sort key: the start time in the folder's name. Of runs that started in one second, the last to end is newest."""
-    ended_ns = 0
-    with suppress(OSError):
-        ended_ns = (run / RUN_FILE).lstat().st_mtime_ns
-    return _start_time(run), ended_ns, run.name
-
-
-def _start_time(run: Path) -> str:
-    started, _, _seed = run.name.partition("Z-")
-    return started
 
 
 # The record of the last command.
@@ -204,7 +169,7 @@ class CommandRuns(msgspec.Struct):
     newest: list[str] = []
     """The newest runs when the command ended. If they are others now, this record is out of date.
 
-    We keep all that started in the same second, because only the times of files order them, and a download loses those.
+    We keep all that started in the same second, because the name of a deleted run tells its start no more exactly.
     """
 
     def add(self, folder: Path) -> None:
@@ -253,9 +218,9 @@ def _is_current(command: CommandRuns, results: Path) -> bool:
     newest = _newest_run_names(results)
     if newest == command.newest:
         return True
-    last_start = max((_start_time(Path(name)) for name in command.newest), default="")
+    last_start = max((start_of(Path(name)) for name in command.newest), default="")
     is_left = bool(command.errors) or any(run.is_dir() for run in command.folders(results))
-    return is_left and all(name in command.newest or _start_time(Path(name)) < last_start for name in newest)
+    return is_left and all(name in command.newest or start_of(results / name) < last_start for name in newest)
 
 
 def _newest_run_names(results: Path) -> list[str]:
@@ -264,5 +229,6 @@ def _newest_run_names(results: Path) -> list[str]:
         runs = _all_runs(results)
     except BadInput:
         return []
-    last_start = max(map(_start_time, runs), default="")
-    return sorted(run.relative_to(results).as_posix() for run in runs if _start_time(run) == last_start)
+    starts = {run: start_of(run) for run in runs}
+    last_start = max(starts.values(), default="")
+    return sorted(run.relative_to(results).as_posix() for run in runs if starts[run] == last_start)

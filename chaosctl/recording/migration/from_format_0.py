@@ -8,7 +8,7 @@ from collections import Counter
 from datetime import UTC, datetime
 from pathlib import Path
 
-from chaosctl.recording.files.run_lookup import runs_of
+from chaosctl.recording.files.run_order import runs_of
 from chaosctl.recording.migration import OldFile, Step, Table
 
 # Runs.

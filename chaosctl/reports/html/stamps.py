@@ -24,6 +24,11 @@ def stamp_of_run(folder: Path) -> str:
     return stamp_of(sorted(read_digests(folder).items()), sorted(changed_files(folder)))
 
 
+def stamp_of_intact_run(folder: Path) -> str:
+    """Return what `stamp_of_run` returns if no file is damaged. This reads no log. Raises BadInput."""
+    return stamp_of(sorted(read_digests(folder).items()), [])
+
+
 def stamped(html: str, stamp: str) -> str:
     return f"{html.rstrip()}\n{stamp}\n"
 

@@ -44,10 +44,10 @@ class Chart(NamedTuple):
         values = (self.low, (self.low + self.high) / 2, self.high)
         return [(self.y(value), limit_text(value, self.unit)) for value in values]
 
-    def day_ticks(self) -> list[tuple[float, str, str]]:
+    def time_ticks(self) -> list[tuple[float, str, str]]:
         """Return the x, the label and its anchor, for the oldest and the newest run. More would overlap."""
         runs = self.trends.runs
-        return [(LEFT, runs[0].day, "start"), (RIGHT, runs[-1].day, "end")]
+        return [(LEFT, runs[0].when, "start"), (RIGHT, runs[-1].when, "end")]
 
 
 def chart_of(trends: Trends, row: TrendRow) -> Chart:

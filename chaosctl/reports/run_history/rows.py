@@ -71,14 +71,13 @@ def schema() -> dict[str, Any]:
 
 
 def _row_of(experiment: str, run: PastRun) -> HistoryRow:
-    baseline = run.outline.baseline if run.outline else None
     return HistoryRow(
         experiment=experiment,
         started_at=run.started_at or None,
-        commit=run.version_of("commit") or None,
+        commit=run.commit or None,
         seed=run.seed,
-        verdict=run.verdict.verdict.value if run.verdict else "error",
-        baseline=baseline.verdict if baseline else None,
+        verdict=run.result.verdict.value if run.result else "error",
+        baseline=run.result.baseline if run.result else None,
         as_expected=run.exit_code == ExitCode.PASSED,
         caveat=run.caveat,
         problem=run.problem,
@@ -86,7 +85,7 @@ def _row_of(experiment: str, run: PastRun) -> HistoryRow:
         changes="; ".join(map(edit_text, [*run.edits, *run.setup_edits])),
         variant=run.origin.text if run.origin else None,
         runtime=run.runtime or None,
-        system_version=run.version_of("system") or None,
+        system_version=run.system_version or None,
         chaosctl_version=run.chaosctl_version or None,
         run=str(run.folder),
     )

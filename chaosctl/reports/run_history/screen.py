@@ -1,7 +1,7 @@
 """The screen of a history.
 
 ✗ FAIL  nightly  ·  12 runs, 2026-12-06 to 2026-12-17, simulated
-Runs have failed since 2026-12-14. 4 acknowledged writes were lost.
+The last 4 runs were not as expected, since 2026-12-14. The check durability failed: 4 acknowledged writes are lost.
 
 oldest first         first         now
 verdict          ✓✓✓✓✓✓✓✓✗✗✗✗
@@ -12,6 +12,7 @@ downtime         ▄▄▄▄████████   0.34–0.40 s 0.71–0.7
 """
 
 import math
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from itertools import accumulate, takewhile
@@ -43,21 +44,25 @@ MIN_CHANGE_LINES = 3
 
 COMMIT_DIGITS = 7
 
+TIME_FORMS = ("2026-07-01", "2026-07-01 12:00", "2026-07-01 12:00:00")
+"""How exactly a label may give the start of a run."""
+
 NOTE_LABELS = {"damaged": "Damaged", "incomplete": "Partial", "missing-logs": "Damaged", "busy-machine": "Noisy"}
 
 
 def history_screen(history: History, *, show_all: bool = False) -> Screen:
     """Return the screen. Without `show_all`, it lists only as many changes as fit on a terminal."""
     runs = history.runs
+    labels = _time_labels(runs)
     rows = [_trend_row(series) for series in history.series]
     screen = Screen(
         headline=Headline(*_result_and_label(runs[-1]), printable(history.name), _subject(runs)),
-        answer=printable(_answer(runs)),
-        trends=Trends([_trend_run(run) for run in runs], rows),
+        answer=printable(_answer(history, labels)),
+        trends=Trends(list(map(_trend_run, runs, labels)), rows),
         notes=list(_notes(runs, show_all=show_all)),
         commands=[NextCommand("More", f"chaosctl report {shell_argument(run.folder)}") for run in _run_to_open(runs)],
     )
-    changes = _change_lines(runs, rows)
+    changes = _change_lines(runs, labels, rows)
     screen = replace(screen, steps=[line for lines in changes.values() for line in lines])
     if show_all:
         return screen
@@ -79,13 +84,27 @@ def edit_text(edit: RunEdit) -> str:
 
 
 def _result_and_label(run: PastRun) -> tuple[Verdict | None, str]:
-    if run.verdict is None or run.exit_code is None:
+    if run.result is None:
         return None, "NO VERDICT"
-    return search_label(run.exit_code, run.verdict.expected, "PASS", "FAIL")
+    return search_label(run.result.exit_code, run.result.expected, "PASS", "FAIL")
 
 
 def _day(run: PastRun) -> str:
     return run.started_at.partition("T")[0] or printable(run.folder.name)
+
+
+def _time_labels(runs: Sequence[PastRun]) -> list[str]:
+    """Return a different label for each run: its start, only as exactly as that needs. Those of one second count up."""
+    for form in TIME_FORMS:
+        times = [run.started_at.replace("T", " ")[: len(form)] or printable(run.folder.name) for run in runs]
+        if len(set(times)) == len(times):
+            return times
+    seen: Counter[str] = Counter()
+    labels = []
+    for time in times:
+        seen[time] += 1
+        labels.append(time if seen[time] == 1 else f"{time} #{seen[time]}")
+    return labels
 
 
 def _subject(runs: Sequence[PastRun]) -> list[str]:
@@ -96,30 +115,24 @@ def _subject(runs: Sequence[PastRun]) -> list[str]:
     return parts
 
 
-def _answer(runs: Sequence[PastRun]) -> str:
-    newest = runs[-1]
+def _answer(history: History, labels: Sequence[str]) -> str:
+    runs = history.runs
     streak = _unexpected_streak(runs)
     if not streak:
-        others = [run for run in runs if run.exit_code != ExitCode.PASSED]
+        others = [label for run, label in zip(runs, labels, strict=True) if run.exit_code != ExitCode.PASSED]
         if not others:
             return "Every run was as expected."
+        if len(others) == 1:
+            return f"The newest run was as expected. 1 of {len(runs):,} was not, on {others[0]}."
         count = f"{len(others):,} of {len(runs):,}"
-        return f"The newest run was as expected. {count} were not, most recently on {_day(others[-1])}."
+        return f"The newest run was as expected. {count} were not, most recently on {others[-1]}."
     if len(streak) == 1:
         since = "The newest run was not as expected."
     elif len(streak) == len(runs):
         since = "No run was as expected."
     else:
-        since = f"The last {len(streak):,} runs were not as expected, since {_day(streak[0])}."
-    return f"{since} {_why(newest)}"
-
-
-def _why(run: PastRun) -> str:
-    if run.outline is None or run.verdict is None:
-        return run.problem
-    if run.verdict.as_expected and (baseline := run.outline.baseline):
-        return "The system is worse than its baseline." if baseline.worse else baseline.why_unknown
-    return run.verdict.why_without_advice or run.verdict.why
+        since = f"The last {len(streak):,} runs were not as expected, since {labels[-len(streak)]}."
+    return f"{since} {history.reason}"
 
 
 def _unexpected_streak(runs: Sequence[PastRun]) -> list[PastRun]:
@@ -129,8 +142,8 @@ def _unexpected_streak(runs: Sequence[PastRun]) -> list[PastRun]:
 
 def _run_to_open(runs: Sequence[PastRun]) -> list[PastRun]:
     """Return the first bad run with a verdict, or else the newest that can be read, if there is any."""
-    bad = [run for run in _unexpected_streak(runs) if run.verdict]
-    return bad[:1] or [run for run in runs if run.outline][-1:]
+    bad = [run for run in _unexpected_streak(runs) if run.result]
+    return bad[:1] or [run for run in runs if run.is_readable][-1:]
 
 
 def _notes(runs: Sequence[PastRun], *, show_all: bool) -> Iterator[NoteLine]:
@@ -146,11 +159,11 @@ def _notes(runs: Sequence[PastRun], *, show_all: bool) -> Iterator[NoteLine]:
 # The trends.
 
 
-def _trend_run(run: PastRun) -> TrendRun:
+def _trend_run(run: PastRun, when: str) -> TrendRun:
     result, label = _result_and_label(run)
     return TrendRun(
         name=printable(run.folder.name),
-        day=_day(run),
+        when=when,
         result=result,
         label=label,
         is_edited=bool(run.edits or run.setup_edits),
@@ -161,34 +174,43 @@ def _trend_run(run: PastRun) -> TrendRun:
 
 def _trend_row(series: MetricSeries) -> TrendRow:
     points = [_trend_point(reading, series) if reading else None for reading in series.readings]
-    return TrendRow(printable(series.name), series.unit, series.is_higher_better, series.limits, points)
+    return TrendRow(printable(series.name), series.unit or "", series.is_higher_better, series.limits, points)
 
 
 def _trend_point(reading: RunValue, series: MetricSeries) -> TrendPoint:
+    return TrendPoint(_reading_text(reading, series), reading.value, reading.at_least, reading.at_most)
+
+
+def _reading_text(reading: RunValue, series: MetricSeries) -> str:
+    if reading.is_all_data:
+        return "all data"
+    if reading.is_timeout:
+        return TIMED_OUT
     bounds = (reading.at_least, reading.at_most or reading.at_least)
-    text = bounds_text(bounds, series.unit, series.limits, is_open=reading.at_most is None)
-    return TrendPoint(TIMED_OUT if reading.is_timeout else text, reading.value, reading.at_least, reading.at_most)
+    return bounds_text(bounds, series.unit or "", series.limits, is_open=reading.at_most is None)
 
 
 # What was changed.
 
 
-def _change_lines(runs: Sequence[PastRun], rows: Sequence[TrendRow]) -> dict[int, list[StepLine]]:
+def _change_lines(
+    runs: Sequence[PastRun], labels: Sequence[str], rows: Sequence[TrendRow]
+) -> dict[int, list[StepLine]]:
     """Return the lines of each run that has a new commit or edits, by its position."""
     shifted_rows = grouped(rows, _largest_shift)
     has_own_runs = any(run.origin for run in runs)
-    has_commits = any(run.version_of("commit") for run in runs)
+    has_commits = any(run.commit for run in runs)
     lines = {}
     for position, run in enumerate(runs):
         texts = [edit_text(edit) for edit in (*run.edits, *run.setup_edits)]
-        if has_own_runs and run.outline and not run.origin:
+        if has_own_runs and run.is_readable and not run.origin:
             texts = ["recorded by a search"]
         elif run.is_new_commit and not texts:
             steps = [_step_text(row, position) for row in shifted_rows[position]]
             texts = [join_nonempty("; ", "new commit", _verdict_step_text(runs, position), *steps)]
-        when = _day(run)
+        when = labels[position]
         if has_commits:
-            when += f"  {run.version_of('commit')[:COMMIT_DIGITS] or '-':{COMMIT_DIGITS}}"
+            when += f"  {run.commit[:COMMIT_DIGITS] or '-':{COMMIT_DIGITS}}"
         if texts:
             lines[position] = [StepLine(printable(when), printable(text)) for text in texts]
     return lines
@@ -196,7 +218,7 @@ def _change_lines(runs: Sequence[PastRun], rows: Sequence[TrendRow]) -> dict[int
 
 def _verdict_step_text(runs: Sequence[PastRun], position: int) -> str:
     """Return "PASS, then FAIL" if a run's verdict differs from the last one before it, or else ""."""
-    before = next((run for run in reversed(runs[:position]) if run.verdict), None)
+    before = next((run for run in reversed(runs[:position]) if run.result), None)
     if before is None or runs[position].exit_code in (None, before.exit_code):
         return ""
     return f"{_result_and_label(before)[1]}, then {_result_and_label(runs[position])[1]}"

@@ -121,7 +121,8 @@ class TrendRun(NamedTuple):
     """One run of `Trends`. `result` and `label` are those of its headline."""
 
     name: str
-    day: str
+    when: str
+    """Its start, which no other run of these trends shares."""
     result: Verdict | None
     label: str
     is_edited: bool

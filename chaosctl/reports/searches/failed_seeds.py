@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 from chaosctl.recording.files.folder import RUN_FILE, VERDICT_FILE, read_json, safe_join, validate_json
 from chaosctl.recording.files.origin import file_argument, read_origin
-from chaosctl.recording.files.run_lookup import runs_of
+from chaosctl.recording.files.run_order import runs_of
 from chaosctl.recording.files.search_documents import (
     FAILED_SEEDS_FILE,
     ColumnSummary,

@@ -5,7 +5,7 @@ from typing import NamedTuple, cast
 
 from chaosctl.recording.files.folder import read_json, validate_json
 from chaosctl.recording.files.origin import file_argument, read_origin
-from chaosctl.recording.files.run_lookup import runs_of
+from chaosctl.recording.files.run_order import runs_of
 from chaosctl.recording.files.search_documents import SweepDocument, VerifyDocument
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.reports.screen.blocks import Screen

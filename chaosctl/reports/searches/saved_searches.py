@@ -6,11 +6,13 @@ A search that passes records no run, so its document is all that there is to rep
 import os
 from collections.abc import Iterator
 from contextlib import suppress
+from datetime import UTC, datetime
 from pathlib import Path
 
-from chaosctl.recording.files.folder import LAST_COMMAND_FILE, RUN_FILE, safe_join
-from chaosctl.recording.files.origin import read_origin
-from chaosctl.recording.files.run_lookup import read_last_command, runs_of
+from chaosctl.recording.files.folder import LAST_COMMAND_FILE, LATEST_LINK, ORIGIN_FILE, RUN_FILE, safe_join
+from chaosctl.recording.files.origin import origin_written_at, read_origin
+from chaosctl.recording.files.run_lookup import read_last_command
+from chaosctl.recording.files.run_order import LONG_AGO, runs_of, start_of, start_order
 from chaosctl.reports.searches.finished_search import FinishedSearch
 from chaosctl.support.errors import BadInput
 
@@ -28,7 +30,9 @@ def search_files(experiment: Path) -> list[Path]:
 def comparison_files(folder: Path) -> list[Path]:
     """Return the documents of the comparisons and design reviews in RESULTS/EXPERIMENT, the oldest first."""
     files = [file for name in COMPARISON_FILES for file in folder.glob(f"*/{name}")]
-    return sorted(file for file in files if not file.parent.is_symlink())  # Skip the link `latest`.
+    files = [file for file in files if not file.parent.is_symlink()]
+    originals = [file for file in files if file.parent.name != LATEST_LINK]  # An upload turns that link into a copy.
+    return sorted(originals or files, key=_comparison_order)
 
 
 def newest_document(folder: Path) -> Path | None:
@@ -41,40 +45,49 @@ def newest_document(folder: Path) -> Path | None:
             return safe_join(folder, name)
     files = [file for name in SEARCH_COMMANDS for file in folder.glob(f"{name}/{name}.json")]
     files += comparison_files(folder)[-1:]
-    for file in sorted(files, key=_written_ns, reverse=True):
-        if file.name in COMPARISON_FILES:  # A review shares its folder with the runs of the same name.
-            if all(run.name < file.parent.name for run in runs_of(folder)):
-                return safe_join(file.parent, file.name)
-        elif is_after_all_runs(FinishedSearch.read(safe_join(folder, file.stem, file.name))):
+    for file in sorted(files, key=_saved_at, reverse=True):
+        if is_after_all_runs(safe_join(folder, file.parent.name, file.name)):
             return file
     return None
 
 
-def is_after_all_runs(search: FinishedSearch) -> bool:
-    """Return whether no run came after this search. Names tell that, because a download loses the times of files."""
-    names = [run.name for run in runs_of(search.folder)]
-    last_seen = search.document.get("newest_run", "")
-    if last_seen in names:
-        return last_seen == names[-1]
-    return all(name < last_seen for name in names)  # That run was deleted. A name begins with the time of its run.
+def is_after_all_runs(file: Path) -> bool:
+    """Return whether no run of its experiment came after a search or comparison. Raises BadInput if it is damaged."""
+    runs = runs_of(file.parent.parent)
+    if not runs:
+        return True
+    newest_start, *_ = start_order(runs[-1])
+    if ended_at := origin_written_at(file.parent):
+        return newest_start < ended_at
+
+    # An older chaosctl recorded no time, and a download loses those of files. Only the names of folders are left.
+    if file.name in COMPARISON_FILES:
+        return start_order(runs[-1]) < start_order(file.parent)
+    last_seen = FinishedSearch.read(file).document.get("newest_run", "")
+    if any(run.name == last_seen for run in runs):
+        return last_seen == runs[-1].name
+    last_start = start_of(Path(last_seen))  # That run was renamed or deleted.
+    return bool(last_start) and start_of(runs[-1]) <= last_start
 
 
 def documents_since_last_run(results: Path) -> list[Path]:
     """Return the newest document of each experiment, if it came after the last `chaosctl run`. The newest is last.
 
-    Only the times of files order the results of different experiments. Raises BadInput if a document is damaged.
+    Raises BadInput if a document is damaged.
     """
-    experiments = [folder for folder in _experiments(results) if any(folder.glob("*/*.json"))]
-    last_run_ns = max((_last_own_run_ns(folder) for folder in experiments), default=0)
+    experiments = _experiments(results)
+    candidates = {folder: [*search_files(folder), *comparison_files(folder)] for folder in experiments}
+    if not any(candidates.values()):
+        return []
+    last_run_at = max(map(_last_own_run_at, experiments))
     with suppress(BadInput):
         if read_last_command(results).errors:  # Such a command may have left no run.
-            last_run_ns = max(last_run_ns, _written_ns(results / LAST_COMMAND_FILE))
+            last_run_at = max(last_run_at, _saved_at(results / LAST_COMMAND_FILE))
     documents = []
-    for folder in experiments:
-        candidates = [*search_files(folder), *comparison_files(folder)]
-        if any(_written_ns(file) >= last_run_ns for file in candidates) and (file := newest_document(folder)):
+    for folder, files in candidates.items():
+        if any(_saved_at(file) >= last_run_at for file in files) and (file := newest_document(folder)):
             documents.append(file)
-    return sorted(documents, key=_written_ns)
+    return sorted(documents, key=_saved_at)
 
 
 def unfinished_searches(experiment: Path) -> Iterator[Path]:
@@ -94,10 +107,20 @@ def _experiments(results: Path) -> list[Path]:
     return [folder for folder in sorted(results.glob("*")) if os.path.isdir(folder) and not folder.is_symlink()]
 
 
-def _last_own_run_ns(experiment: Path) -> int:
-    """Return when the newest run ended that no search has recorded, or 0 if there is none."""
+def _comparison_order(file: Path) -> tuple[datetime, str]:
+    started_at, *_ = start_order(file.parent)
+    return origin_written_at(file.parent) or started_at, file.parent.name
+
+
+def _last_own_run_at(experiment: Path) -> datetime:
+    """Return the time of the newest run that no search has recorded, or LONG_AGO if there is none."""
     run = next(filter(read_origin, reversed(runs_of(experiment))), None)
-    return 0 if run is None else _written_ns(run / RUN_FILE)
+    return LONG_AGO if run is None else _saved_at(run / ORIGIN_FILE)
+
+
+def _saved_at(file: Path) -> datetime:
+    """Return the recorded time of the result to which a file belongs. An older result has only that of the file."""
+    return origin_written_at(file.parent) or datetime.fromtimestamp(file.lstat().st_mtime, UTC)
 
 
 def _written_ns(file: Path) -> int:

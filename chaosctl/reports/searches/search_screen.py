@@ -7,7 +7,7 @@ runs that the document names, and not at their recorded paths, because results m
 from collections.abc import Iterable
 from pathlib import Path
 
-from chaosctl.recording.files.run_lookup import runs_of
+from chaosctl.recording.files.run_order import runs_of
 from chaosctl.recording.files.search_documents import SweepDocument, VerifyDocument
 from chaosctl.recording.files.stored_run import StoredRun, read_run
 from chaosctl.recording.files.verdict_document import Verdict

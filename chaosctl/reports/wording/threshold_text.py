@@ -25,6 +25,16 @@ def threshold_text(threshold: ThresholdResult, unit: str) -> str:
     return printable(join_nonempty(" ", threshold.metric, comparison, scope_text(threshold)))
 
 
+def missed_threshold_clause(threshold: ThresholdResult, unit: str, value: str) -> str:
+    """Return words such as "the downtime was 0.34–0.40 s, against a limit of 0.1 s", for the text of a `value`."""
+    quantity = join_nonempty(" ", threshold.metric, scope_text(threshold))
+    if unit not in ("", "s", "ms", "share", "1/s"):  # Any other unit names what is counted.
+        quantity = f"number of {quantity}"
+    elif unit == "share" and threshold.metric != "availability":
+        quantity = f"percentage of {quantity}"
+    return f"the {quantity} was {value}, against a limit of {missed_limit_text(threshold, unit)}"
+
+
 def missed_limit_text(threshold: ThresholdResult, unit: str) -> str:
     """Return the limit that a threshold has missed, in the unit in which the user wrote it."""
     if written := re.match(THRESHOLD_SYNTAX, threshold.text):
