@@ -45,6 +45,7 @@ VARYING = {
 """Patterns for what a case cannot keep, such as the time of day, and the text that it has instead."""
 
 
+@pytest.mark.rows(quick={"case": ["failure", "history", "pass", "script", "service", "unknown"]})
 @pytest.mark.parametrize("case", CASES)
 def test_commands_print_their_golden_screens(case, monkeypatch):
     monkeypatch.setattr("chaosctl.cli.run.can_simulate_in_parallel", lambda _plans: False)  # Workers start slowly.
