@@ -30,6 +30,7 @@ from chaosctl.node.challenge import CardLine as CardLine
 from chaosctl.node.challenge import Challenge as Challenge
 from chaosctl.node.challenge import Remedy as Remedy
 from chaosctl.node.event import Event as Event
+from chaosctl.node.facts import Facts as Facts
 from chaosctl.node.messages import ErrorCode as ErrorCode
 from chaosctl.node.messages import Message as Message
 from chaosctl.node.messages import RpcError as RpcError

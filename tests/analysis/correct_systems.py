@@ -9,7 +9,7 @@ from itertools import count
 from random import Random
 from typing import ClassVar
 
-from chaosctl import Semantics
+from chaosctl import Facts, Semantics
 from chaosctl.runner.catalogue import load_workload
 from tests.analysis.checks.recording_builder import RecordingBuilder
 
@@ -30,7 +30,7 @@ class Model:
     """Each verb is a method that applies an argument, and returns the result."""
 
     workload: ClassVar[str]
-    options: ClassVar[dict] = {}
+    facts = Facts()
 
     def __init__(self, random: Random) -> None:
         self.random = random
@@ -206,7 +206,7 @@ class Lock(Model):
 
 class Account(Model):
     workload = "account"
-    options: ClassVar = {"balance": OPENING_BALANCE}
+    facts = Facts(opening_balance=OPENING_BALANCE)
 
     def forget(self):
         self.ledger = []
@@ -240,10 +240,10 @@ class Account(Model):
 
 class Bank(Model):
     workload = "bank"
-    options: ClassVar = {"accounts": 6, "balance": OPENING_BALANCE}
+    facts = Facts(opening_balances={f"a{number}": OPENING_BALANCE for number in range(6)})
 
     def forget(self):
-        self.balances = {f"a{number}": OPENING_BALANCE for number in range(self.options["accounts"])}
+        self.balances = dict(self.facts.opening_balances)
 
     def request(self):
         source, target = self.random.sample(list(self.balances)[:4], 2)
@@ -278,8 +278,7 @@ class History:
         verbs = list(built_in.verbs.values())
         self.names = dict(zip(verbs, self.random.sample(["get", "put", *verbs], len(verbs)), strict=True))
         semantics = Semantics(built_in.data_type, {name: verb for verb, name in self.names.items()}, built_in.is_keyed)
-        options = model_type.options
-        self.run = RecordingBuilder(workload="mine.py", semantics=semantics, options=options, workload_options=options)
+        self.run = RecordingBuilder(workload="mine.py", semantics=semantics, facts=model_type.facts)
         self.now_ms = 100
         self.has_unseen_delivery = False
         """Whether a dequeue without a response took an acknowledged message, which no check can tell from a loss."""

@@ -108,7 +108,9 @@ def test_lock_timeout_of_a_participant_reaches_the_client_with_its_grown_value(s
 
 
 def test_a_wait_that_differs_from_its_option_is_told_with_both_times(store):
-    run = store(failing(RunBuilder(options={"retry_interval": 0.1}), "silent", timer=TimerSetting("retry_interval", 1)))
+    run = store(
+        failing(RunBuilder(durations_s={"retry_interval": 0.1}), "silent", timer=TimerSetting("retry_interval", 1))
+    )
     assert all(fact in main_reason(run) for fact in ("1 s", "retry_interval", "100 ms"))
 
 
@@ -158,7 +160,7 @@ def test_errors_of_an_untrusted_node_stay_few_short_and_harmless(store):
 
 def test_a_rare_failure_takes_no_row_of_the_first_screen(store):
     builder = failing(
-        RunBuilder(options={"retry_interval": 0.1}, default_times=("retry_interval",)),
+        RunBuilder(durations_s={"retry_interval": 0.1}, default_times=("retry_interval",)),
         "no",
         timer=TimerSetting("retry_interval", 0.1),
     )

@@ -16,7 +16,7 @@ and `untested` if the recording cannot decide.
 """
 
 from abc import ABC, abstractmethod
-from enum import Enum, auto
+from enum import Enum, IntEnum, auto
 
 import msgspec
 
@@ -67,6 +67,15 @@ class Timing(Enum):
     """
 
 
+class PermanentDamage(IntEnum):
+    """The damage that a failed check leaves in the data for good. The one that a business cares most about is first."""
+
+    WRONG_TOTAL = auto()
+    PARTIAL_TRANSFER = auto()
+    SPLIT_DECISION = auto()
+    LOST_MESSAGE = auto()
+
+
 class Check(ABC):
     """A property of a run. `chaosctl list` prints the docstring of each check."""
 
@@ -83,6 +92,8 @@ class Check(ABC):
     """A part of the check needs final reads. The model checker makes none, so it decides the check only in part."""
     awaits_work: bool = False
     """The check can tell whether work is still in flight. The final reads wait while it says `still_in_flight`."""
+    permanent_damage: PermanentDamage | None = None
+    """Set if the check fails only when no further time can repair the data."""
     holds_despite_loss: bool = False
     """A lost write cannot violate the check, so an accepted loss never excuses it."""
 

@@ -159,10 +159,11 @@ def _reason(key: _Key, samples: list[Sample], share: float, info: RunInfo) -> Fa
         [(reason.text, _)] = texts.most_common(1)
         reason.has_other_texts = len(texts) > 1
     if key.option:
-        value = info.timeout if key.kind == "client-timeout" else info.options.get(key.option)
         reason.option = key.option
         reason.seconds = key.seconds
-        reason.option_seconds = value if isinstance(value, int | float) else None
+        reason.option_seconds = (
+            info.timeout if key.kind == "client-timeout" else info.timing.durations_s.get(key.option)
+        )
         reason.is_default = key.option in info.timing.default_times
     return reason
 

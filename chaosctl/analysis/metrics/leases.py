@@ -12,7 +12,7 @@ def _has_lease(scope: Scope) -> bool:
     if scope.diagnostics.has_error_at("workload"):
         return True
     is_lock = scope.semantics is not None and scope.semantics.data_type == "lock"
-    return is_lock and bool(scope.experiment.workload.options.get("lease"))
+    return is_lock and bool(scope.workload_facts().lease_s)
 
 
 class LeaseOverrun(Metric):
@@ -28,7 +28,12 @@ class LeaseOverrun(Metric):
 
     unit = "s"
     better = "lower"
-    needs = (Feature(_has_lease, "there is no lock with a lease (workload.options.lease)"),)
+    needs = (
+        Feature(
+            _has_lease,
+            "there is no lock with a lease (workload.options.lease, or `Facts.lease_s` of your own workload)",
+        ),
+    )
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the longest overrun. The samples are the leases that ran out."""

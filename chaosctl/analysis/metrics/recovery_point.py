@@ -279,8 +279,11 @@ def _shortest_latency_ns(writes: Sequence[Write]) -> int:
 
 
 def _longest_lag_ns(recording: Recording) -> int:
-    """Return for how long the system may hold a write back. Any duration among its options may be such a lag."""
-    durations_s = [value for value in recording.info.options.values() if isinstance(value, float)]
+    """Return for how long the system may hold a write back. This is an upper bound.
+
+    Any option with the type of a duration may be such a lag. A bound that is too high only withholds "all data".
+    """
+    durations_s = recording.info.timing.durations_s.values()
     return max([settle_time_ns(recording), *map(to_ns, durations_s)])
 
 

@@ -5,13 +5,11 @@ waits for a long outage. The checks of the final state tell the two apart: they 
 time to recover, and are unknown while work is in flight or waits for an operator.
 """
 
+from chaosctl.analysis.checks import CLASSES, load_check
 from chaosctl.analysis.facts.run.node_lifetimes import wiped_nodes
 from chaosctl.analysis.facts.transactions.balances import nodes_missing_a_commit
 from chaosctl.recording.files.verdict_document import Damage, Verdict, VerdictDocument
 from chaosctl.recording.recording import Recording
-
-FINAL_STATE_CHECKS = ("conservation", "eventual-atomicity", "atomic-commit", "no-lost-messages")
-"""The checks whose damage stays in the data. The one that a business cares most about comes first."""
 
 
 def permanent_damage(recording: Recording, verdict: VerdictDocument) -> str:
@@ -20,10 +18,12 @@ def permanent_damage(recording: Recording, verdict: VerdictDocument) -> str:
     if failed and (nodes := nodes_missing_a_commit(recording)):
         wiped = sorted(nodes & wiped_nodes(recording))
         return f"all data of {', '.join(wiped)} lost" if wiped else "commits lost"
-    for name in FINAL_STATE_CHECKS:
-        if name in failed and failed[name].damage:
-            return _without_amount(failed[name].damage[0])
-    return ""
+    damage_by_kind = {}
+    for name, result in failed.items():
+        kind = load_check(name, info=recording.info).permanent_damage if name in CLASSES else None
+        if kind and result.damage:
+            damage_by_kind[kind] = result.damage[0]
+    return _without_amount(damage_by_kind[min(damage_by_kind)]) if damage_by_kind else ""
 
 
 def _without_amount(damage: Damage) -> str:

@@ -30,6 +30,7 @@ from msgspec.structs import replace
 
 from chaosctl.node.backoff import Backoff
 from chaosctl.node.event import Event
+from chaosctl.node.facts import Facts
 from chaosctl.node.messages import ErrorCode, Message, RpcError
 from chaosctl.node.pattern import (
     CRASH_RECOVERY,
@@ -626,6 +627,9 @@ class OrdersOptions(Options, frozen=True):
     """Maximum age of the data that a storefront has from other nodes."""
     retry_interval: Retry = 0.1
     """Time until an unacknowledged request is retried."""
+
+    def facts(self) -> Facts:
+        return Facts(units_per_item=self.units, staleness_bound_s=self.ttl)
 
 
 # Broken variants: each overrides one step of one role.

@@ -21,6 +21,7 @@ to receive. It then wins every election, but hears no majority, and so serves no
 from typing import Any, ClassVar, Literal
 
 from chaosctl.node.challenge import Remedy
+from chaosctl.node.facts import Facts
 from chaosctl.node.messages import Error, ErrorCode, Message, RpcError, TimerSetting
 from chaosctl.node.pattern import (
     CRASH_RECOVERY,
@@ -357,6 +358,9 @@ class BullyOptions(DetectorOptions, frozen=True):
             return bool(members)
         is_half = 2 * len(members) == total
         return len(members) >= majority(total) or (is_half and self.tie_breaker in members)
+
+    def facts(self) -> Facts:
+        return Facts(tie_breaker=self.tie_breaker)
 
 
 MAJORITY_RULE = {"with the majority rule": Remedy(["system.options.quorum=majority"])}

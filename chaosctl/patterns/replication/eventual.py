@@ -29,6 +29,7 @@ from msgspec import Meta
 
 from chaosctl.node.challenge import Challenge, Remedy
 from chaosctl.node.event import Event
+from chaosctl.node.facts import Facts
 from chaosctl.node.messages import Error, ErrorCode, Message, Request, RpcError
 from chaosctl.node.pattern import (
     CRASH_RECOVERY,
@@ -672,6 +673,9 @@ class EventualOptions(Options, frozen=True):
         if self.timestamps == "wall":
             return {"conflict": "Last-writer-wins keeps an older write if its node's clock is ahead."}
         return {"conflict": "Last-writer-wins keeps an older write with a higher Lamport clock."}
+
+    def facts(self) -> Facts:
+        return Facts(handoff_interval_s=self.handoff_interval, handoff_timeout_s=self.replica_timeout)
 
 
 EVENTUAL = Pattern(

@@ -23,6 +23,7 @@ from typing import Annotated, Any, ClassVar, Literal, get_args
 from msgspec import Meta
 
 from chaosctl.node.data_roles import DataRoles, spread
+from chaosctl.node.facts import Facts
 from chaosctl.node.messages import ErrorCode, Message, RpcError
 from chaosctl.node.pattern import MAX_COUNT, Amount, DatabaseOptions, Mode
 from chaosctl.node.role import Database, Role, Transaction
@@ -116,6 +117,9 @@ class AccountOptions(DatabaseOptions, frozen=True):
         for number in range(self.items):
             balances |= {f"stock/i{number}": self.units, f"sold/i{number}": 0, f"revenue/i{number}": 0}
         return balances | {f"wallet/c{number}": self.balance for number in range(self.customers)}
+
+    def facts(self) -> Facts:
+        return Facts(opening_balances=self.opening_balances())
 
 
 ShopService = Literal["order", "stock", "payment"]

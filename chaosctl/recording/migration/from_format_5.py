@@ -1,10 +1,12 @@
 """The step from format 5 to format 6."""
 
 from chaosctl.recording.migration import OldFile, Step, Table
+from chaosctl.recording.migration.options_of_format_5 import state_facts
 
 
-def _run(run: Table, source: OldFile) -> None:
+def _run(run: Table, _source: OldFile) -> None:
     """Apply each change of run.json."""
+    state_facts(run["declared"])
 
 
 STEP: Step = {"run.json": _run}

@@ -218,7 +218,7 @@ def _untested_data(recording: Recording) -> Iterator[str]:
 
 def untested_lost_updates(recording: Recording) -> Iterator[str]:
     """Yield a limit if the service offers a version of its records, which the file leaves unused."""
-    is_sent = "update" in recording.info.workload_options.get("versioned", ())
+    is_sent = recording.info.facts.update_sends_version
     if node_events(recording, ETAG_SEEN) and successful_calls(recording, "update") and not is_sent:
         yield "lost updates: reads return an ETag, but `update` sends no {version}"
 

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar
 from uuid import uuid4
 
-from chaosctl.node.pattern import BrokerSync
+from chaosctl.node.facts import BrokerSync
 from chaosctl.services.containers.container import Login
 from chaosctl.services.process.programs import find_program
 from chaosctl.services.servers.queries import BacklogQuery, RedisQuery, TablesQuery

@@ -12,6 +12,7 @@ overlap the next one.
 """
 
 from chaosctl.recording.semantics import Semantics
+from chaosctl.runner.workloads.records import RecordsOptions
 from tests.analysis.checks.recording_builder import END_MS, RecordingBuilder
 
 RECORDS = Semantics.with_usual_names("records")
@@ -23,7 +24,9 @@ FINAL_READS_MS = END_MS + 5000
 def records_run(text: str, *, nodes: int = 1, options: dict | None = None, **info_fields) -> RecordingBuilder:
     """Return the run of a service. `options` are those of the workload."""
     info_fields = {"subject_kind": "service", "semantics": RECORDS, "paging": "none"} | info_fields
-    run = RecordingBuilder(nodes=nodes, workload="records", workload_options=options or {}, **info_fields)
+    run = RecordingBuilder(
+        nodes=nodes, workload="records", facts=RecordsOptions(**options or {}).facts(), **info_fields
+    )
     offset_ms = 0
     for number, clause in enumerate(text.split(";")):
         f, *words = clause.split()

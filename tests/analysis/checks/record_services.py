@@ -119,7 +119,7 @@ class Simulation:
         }
         self.workload = Records(RecordsOptions(**options), ("n1",), {})
         self.history = RecordingBuilder(
-            nodes=1, subject_kind="service", paging="none", workload="records", workload_options=options
+            nodes=1, subject_kind="service", paging="none", workload="records", facts=self.workload.options.facts()
         )
         self._now_ms = 0.0
         self._queue: list[tuple[float, int, Callable[[], object]]] = []

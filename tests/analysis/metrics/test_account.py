@@ -6,6 +6,7 @@ one place conflict. The final ledger lists the surviving entries as [number, sig
 
 import pytest
 
+from chaosctl import Facts
 from tests.analysis.metrics.run_builder import FINAL_READ_MS, RunBuilder
 from tests.analysis.metrics.values import claim
 
@@ -16,7 +17,7 @@ def withdraw(run: RunBuilder, *, at_ms: int, number: int, amount: int, place: in
 
 
 def test_account_metrics_count_acknowledged_entries():
-    run = RunBuilder(options={"balance": 100}, workload="account")
+    run = RunBuilder(facts=Facts(opening_balance=100), workload="account")
     withdraw(run, at_ms=100, number=1, amount=60, place=1)
     withdraw(run, at_ms=200, number=2, amount=30, place=2)
     withdraw(run, at_ms=300, number=3, amount=50, place=2)
@@ -43,15 +44,15 @@ def test_a_run_without_an_account_has_no_such_metrics():
     ],
 )
 def test_an_indeterminate_entry_never_raises_the_overdraft(f, outcome, amount, overdraft):
-    run = RunBuilder(options={"balance": 100}, workload="account")
+    run = RunBuilder(facts=Facts(opening_balance=100), workload="account")
     withdraw(run, at_ms=100, number=1, amount=160, place=1)
     measured = run.call(200, 5, outcome, f=f, value={"number": 2, "amount": amount, "index": 2}).metric("overdraft")
     assert (measured.value, measured.samples) == (overdraft, 2)
 
 
-@pytest.mark.parametrize(("options", "overdraft"), [({}, None), ({"balance": 0}, 0)])
-def test_an_overdraft_needs_an_opening_balance_and_an_entry(options, overdraft):
-    run = RunBuilder(options=options, workload="account")
+@pytest.mark.parametrize(("opening", "overdraft"), [(None, None), (0, 0)])
+def test_an_overdraft_needs_an_opening_balance_and_an_entry(opening, overdraft):
+    run = RunBuilder(facts=Facts(opening_balance=opening), workload="account")
     assert claim(run, "overdraft") is None
     run.call(100, 5, f="deposit", value={"number": 1, "amount": 5, "index": 1})
     assert claim(run, "overdraft") == overdraft

@@ -161,7 +161,7 @@ def test_a_design_that_loses_nothing_by_design_meets_a_limit_of_zero():
 
 @pytest.mark.parametrize(("lag_s", "result"), [(2.0, "fail"), (5.0, "unknown")])
 def test_all_data_is_lost_unless_the_run_was_younger_than_the_lag(lag_s, result):
-    run, metrics = adds([1, 2, 3, 4], (4500, 4600), options={"lag": lag_s})
+    run, metrics = adds([1, 2, 3, 4], (4500, 4600), durations_s={"lag": lag_s})
     [judged] = judge_thresholds([Threshold(metric="rpo", max=1e9)], metrics, run.recording)
     assert judged.result == result
     assert recovery_point_of(run.recording)[1:] == (inf, result == "fail")

@@ -2,8 +2,9 @@
 
 from dataclasses import replace
 
+from chaosctl import Facts
 from chaosctl.patterns.transactions import accounts
-from chaosctl.patterns.transactions.tcc import TCC, Participant, Reservations
+from chaosctl.patterns.transactions.tcc import TCC, Participant, Reservations, TccOptions
 
 
 class Deductions:
@@ -26,13 +27,17 @@ class Deducting(Participant):
     business = Deductions()
 
 
+class DeductingOptions(TccOptions, frozen=True):
+    def facts(self):
+        return Facts(opening_balances=self.opening_balances(), reserves_nothing=True)
+
+
 DEDUCTING = replace(
     TCC,
     name="deducting",
     roles={**TCC.roles, "participant": Deducting},
-    checks=tuple(
-        each for each in TCC.checks if each not in ("no-fractured-reads-per-node", "no-dangling-reservations")
-    ),
+    options=DeductingOptions,
+    checks=tuple(each for each in TCC.checks if each != "no-fractured-reads-per-node"),
     broken={},
 )
 

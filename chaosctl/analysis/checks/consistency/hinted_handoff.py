@@ -21,6 +21,7 @@ from chaosctl.analysis.checks.needs import CompleteRun, MessageLog
 from chaosctl.analysis.facts.transactions.transactions import settled_by_ns
 from chaosctl.analysis.findings.damage import MISSED_WRITES, at_least_one
 from chaosctl.analysis.findings.result import CheckResult, overdue, passed
+from chaosctl.analysis.findings.unstated import untested_unless_stated
 from chaosctl.recording.event_types.storage import HintDelivered
 from chaosctl.recording.events import events_of
 from chaosctl.recording.recording import Recording, messages_of
@@ -59,7 +60,8 @@ class HintsDelivered(Check):
                     waits_for=(node, home),
                     needs_ns=_handoff_ns(recording),
                 )
-                return at_least_one(finding, "hinted write", f"never handed off to {home}", MISSED_WRITES)
+                finding = at_least_one(finding, "hinted write", f"never handed off to {home}", MISSED_WRITES)
+                return untested_unless_stated(recording, finding, "handoff_interval_s", "pattern")
         why = f"Nodes handed off every hinted write that they had stored by {settled_ns / NS_PER_S:.3f} s."
         return passed(why if hints else "No node had a hinted write to hand off.", hints=len(hints))
 
@@ -77,10 +79,9 @@ def _confirmed_hints(recording: Recording) -> Iterator[MessageRow]:
 def _handoff_ns(recording: Recording) -> int:
     """Return how long the delivery of a hint may take.
 
-    A node pauses for `handoff_interval`, and then tries the homes of its hints one after another. Each home that does
-    not answer costs it a `replica_timeout`, and in the worst case this hint's home comes last.
+    A node pauses for one interval, and then tries the homes of its hints one after another. Each home that does
+    not answer costs it a timeout, and in the worst case this hint's home comes last.
     """
-    options = recording.info.options
-    nodes = recording.info.nodes
-    seconds: float = options.get("handoff_interval", 0) + len(nodes) * options.get("replica_timeout", 0)
+    facts = recording.info.facts
+    seconds = facts.handoff_interval_s + len(recording.info.nodes) * facts.handoff_timeout_s
     return round(HANDOFF_MARGIN * seconds * NS_PER_S)

@@ -20,6 +20,7 @@ from chaosctl.analysis.facts.consensus.quorums import quorum_at
 from chaosctl.analysis.facts.run.phases import fault_periods
 from chaosctl.analysis.findings.advice import load_key, not_applicable
 from chaosctl.analysis.findings.result import CheckResult, passed, untested, violated
+from chaosctl.analysis.findings.unstated import untested_unless_stated
 from chaosctl.recording.calls import Call, calls_of
 from chaosctl.recording.recording import Recording
 from chaosctl.support.units import NS_PER_S
@@ -70,7 +71,7 @@ class NoMinorityProgress(Check):
                 request_count += 1
                 # An answer after the partition has ended is fine: the node could reach a majority again.
                 if call.outcome == "ok" and call.last.node in side.nodes and call.last.time < side.end_ns:
-                    return _report_minority_answer(recording, call, side)
+                    return _unless_tie(recording, _report_minority_answer(recording, call, side), side)
 
         # The check has tested something only if a client sent a request to a minority, so a pass normally needs such a
         # request. The exception is a pattern whose run never had a minority: it passes without one.
@@ -102,6 +103,14 @@ class _Minority(NamedTuple):
         first = bisect_right(calls, self.start_ns, key=_sent_ns)
         stop = bisect_left(calls, self.end_ns, key=_sent_ns)
         return [call for call in calls[first:stop] if call.invoked.node in self.nodes]
+
+
+def _unless_tie(recording: Recording, finding: CheckResult, side: _Minority) -> CheckResult:
+    """Return the finding, unless the side has half of the votes, and may have a tie-breaker that is not stated."""
+    voters = quorum_at(recording, side.start_ns).voters
+    if 2 * len(voters & side.nodes) != len(voters):
+        return finding
+    return untested_unless_stated(recording, finding, "tie_breaker", "pattern")
 
 
 def _sent_ns(call: Call) -> int:

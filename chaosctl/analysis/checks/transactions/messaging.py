@@ -15,7 +15,7 @@ from operator import attrgetter
 
 from msgspec.structs import replace
 
-from chaosctl.analysis.checks.check import REDELIVER_ADVICE, Check, Timing, untested_if_disk_lost
+from chaosctl.analysis.checks.check import REDELIVER_ADVICE, Check, PermanentDamage, Timing, untested_if_disk_lost
 from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, event_evidence
 from chaosctl.analysis.checks.needs import CompleteRun, Reported
 from chaosctl.analysis.checks.transactions.damage import (
@@ -44,6 +44,7 @@ from chaosctl.analysis.findings.result import (
     untested,
     violated,
 )
+from chaosctl.analysis.findings.unstated import untested_unless_stated
 from chaosctl.faults.node_faults import Operator
 from chaosctl.node.pattern import MESSAGE_BROKER
 from chaosctl.recording.event_types.runner import ServerStarted, Started
@@ -98,6 +99,8 @@ class NoStuckMessages(Check):
         if late_count := sum(isinstance(event, MessageStored) for event in states):
             return still_in_flight(recording, late_count, "message")
         why = "At the end, only dead letters were left." if dead_letter_count else "At the end, no message was left."
+        if events_of(recording, Redelivered):
+            return untested_unless_stated(recording, passed(why, **counts), "max_deliveries")
         return passed(why, **counts)
 
 
@@ -106,6 +109,7 @@ class NoLostMessages(Check):
 
     anomaly = Anomaly("message lost", counted_as=("lost-writes",), is_main=False)
     rank = Rank.DATA
+    permanent_damage = PermanentDamage.LOST_MESSAGE
     timing = Timing.END_OF_RUN
     awaits_work = True
     needs = (Reported("message_acknowledged"), CompleteRun())
@@ -176,8 +180,8 @@ def _held_message_advice(recording: Recording) -> Advice:
 
 
 def _find_excess_delivery(recording: Recording) -> Redelivered | None:
-    """Find a message that was delivered more often than `max_attempts` allows."""
-    limit = recording.info.int_option("max_attempts")
+    """Find a message that was delivered more often than `Facts.max_deliveries` allows."""
+    limit = recording.info.facts.max_deliveries
     if limit is None:
         return None
     # `nth` counts the failed attempts. With a limit of 3, a delivery after 3 of them is one too many.

@@ -40,7 +40,7 @@ from chaosctl.analysis.facts.transactions.balances import (
     unreported_commits,
     uses_database_server,
 )
-from chaosctl.analysis.findings.advice import not_applicable, too_few_operations
+from chaosctl.analysis.findings.advice import too_few_operations
 from chaosctl.analysis.findings.damage import at_least_one
 from chaosctl.analysis.findings.result import (
     Anomaly,
@@ -52,6 +52,7 @@ from chaosctl.analysis.findings.result import (
     passed,
     violated,
 )
+from chaosctl.analysis.findings.unstated import unstated_fact, untested_without_opening_balances
 from chaosctl.recording.calls import Call, calls_of
 from chaosctl.recording.event_types.transactions import Effects
 from chaosctl.recording.recording import Recording
@@ -75,7 +76,7 @@ class NoFracturedReadsPerNode(Check):
 
     def judge(self, recording: Recording) -> CheckResult:
         if not opening_balances(recording):
-            return not_applicable(recording, "The options do not contain the opening balances.")
+            return unstated_fact(recording, "The opening balances are not declared.", "opening_balances")
 
         compared_count = 0
         for audit in _all_audits_with_commits(recording):
@@ -112,9 +113,9 @@ class NoOverdraft(Check):
         commit_count = sum(map(len, commits_by_node(recording).values()))
         if not audits and not commit_count:
             return too_few_operations(recording, "No audit succeeded, and no node committed a transaction.")
-        return passed(
-            "No audit and no reported commit showed a balance below zero.", audits=len(audits), commits=commit_count
-        )
+        why = "No audit and no reported commit showed a balance below zero."
+        result = passed(why, audits=len(audits), commits=commit_count)
+        return untested_without_opening_balances(recording, result) if commit_count else result
 
 
 # Audits that the commits do not explain.

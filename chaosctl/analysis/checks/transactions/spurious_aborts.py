@@ -28,6 +28,7 @@ from chaosctl.analysis.facts.transactions.balances import (
 from chaosctl.analysis.facts.transactions.transactions import Branch, branches_of
 from chaosctl.analysis.findings.damage import at_least_one
 from chaosctl.analysis.findings.result import CheckResult, passed, violated
+from chaosctl.analysis.findings.unstated import untested_unless_stated, untested_without_opening_balances
 from chaosctl.recording.calls import Call
 from chaosctl.recording.event_types.transactions import (
     Aborted,
@@ -72,9 +73,11 @@ class NoSpuriousAborts(Check):
                 continue
             compared += 1
             if not _is_justified(recording, call, refused_ns):
-                return _report_needless_refusal(call)
+                return untested_unless_stated(recording, _report_needless_refusal(call), "max_balance")
+        if not compared:
+            return passed("No rejection had to be compared with the balances.", refused=len(refusals))
         why = f"{count_text(compared, 'rejection')} checked: the balances can explain each."
-        return passed(why if compared else "No rejection had to be compared with the balances.", refused=len(refusals))
+        return untested_without_opening_balances(recording, passed(why, refused=len(refusals)))
 
 
 def _report_needless_refusal(call: Call) -> CheckResult:
@@ -107,7 +110,7 @@ def _refused_by_ns(call: Call, aborts: list[Decided]) -> int | None:
 
 def _is_justified(recording: Recording, call: Call, refused_ns: int) -> bool:
     """Return whether the request could have overdrawn an account, or raised one above the limit."""
-    limit = recording.info.int_option("max_balance") or math.inf
+    limit = recording.info.facts.max_balance or math.inf
     amount_by_account = dict(legs_of(call) + guarantees_of(call))
     for account, amount in amount_by_account.items():
         lowest, highest = _balance_bounds(recording, account, call.invoked.time, refused_ns)

@@ -67,7 +67,7 @@ def quorum_at(recording: Recording, time_ns: int) -> Quorum:
     to_decide = info.quorum or majority(len(voters))
     to_elect = info.membership.election_quorum or to_decide
     leader = _last_leader(recording, time_ns) if to_elect > to_decide else ""
-    return Quorum(frozenset(voters), to_decide, to_elect, str(info.options.get("tie_breaker", "")), leader)
+    return Quorum(frozenset(voters), to_decide, to_elect, info.facts.tie_breaker, leader)
 
 
 @cached_per_recording

@@ -20,8 +20,8 @@ def owner_of(call: Call) -> str:
 
 def lease_ns_of(recording: Recording) -> int:
     """Return after how long a lock expires. Without a lease, that is END_OF_TIME."""
-    seconds = recording.info.workload_options.get("lease")
-    return round(float(seconds) * NS_PER_S) if seconds else END_OF_TIME
+    seconds = recording.info.facts.lease_s
+    return round(seconds * NS_PER_S) if seconds else END_OF_TIME
 
 
 def grants_of(recording: Recording) -> list[Call]:

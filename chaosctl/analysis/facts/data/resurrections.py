@@ -176,7 +176,7 @@ class _Key:
 
     def _all_precede(self, writes: list[Write], delete: Write) -> bool:
         is_update = all(self.info.verb_of(write.call.invoked.f) != "create" for write in writes)
-        if is_update and self.info.workload_options.get("update_refuses_deleted"):
+        if is_update and self.info.facts.update_refuses_deleted:
             return True  # An update that came after the delete would have had no effect.
         if all(write.effect_index < delete.invocation_index for write in writes):
             return True

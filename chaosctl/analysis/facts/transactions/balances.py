@@ -104,23 +104,10 @@ class RunningTotal:
 
 @cached_per_recording
 def opening_balances(recording: Recording) -> dict[str, int]:
-    """Return the balances at the start, from the options or else from early reads; empty if they are unknown."""
+    """Return the balances at the start, as they are stated or else from early reads; empty if they are unknown."""
     info = recording.info
-    account_count = info.int_option("accounts")
-    balance = info.int_option("balance")
-    if account_count is None or balance is None:
-        return with_text_keys(info.initial_by_key) or _balances_read_before_transfers(recording)
-
-    # These names must match those of the workloads. A bank has only the accounts a0, a1 and so on. A shop also has
-    # accounts for each item and each customer.
-    opening = {f"a{number}": balance for number in range(account_count)}
-    for number in range(info.int_option("items") or 0):
-        opening[f"stock/i{number}"] = info.int_option("units") or 0
-        opening[f"sold/i{number}"] = 0
-        opening[f"revenue/i{number}"] = 0
-    for number in range(info.int_option("customers") or 0):
-        opening[f"wallet/c{number}"] = balance
-    return opening
+    stated = info.facts.opening_balances or with_text_keys(info.initial_by_key)
+    return stated or _balances_read_before_transfers(recording)
 
 
 def final_audits(recording: Recording) -> list[Audit]:
@@ -191,7 +178,7 @@ def nodes_missing_a_commit(recording: Recording) -> set[str]:
 
 def uses_database_server(recording: Recording) -> bool:
     """Return whether the accounts are in a database server. There, a commit is visible before its node reports it."""
-    return bool(recording.info.options.get("backend", "embedded") != "embedded")
+    return recording.info.setup.has_database_servers
 
 
 def unreported_commits(recording: Recording, node: str) -> list[Commit]:

@@ -48,6 +48,11 @@ class PersistentRejection(NamedTuple):
     account: str
     """The account that all of them were to draw on; empty if the series is that of one node."""
 
+    @property
+    def has_credits(self) -> bool:
+        """Whether the requests were also to pay into an account, which a limit on its balance may forbid."""
+        return any(change > 0 for _account, change in _legs(self.calls[0]))
+
 
 @cached_per_recording
 def persistent_rejections(recording: Recording) -> list[PersistentRejection]:
@@ -100,7 +105,7 @@ class _Accounts:
     """What clients know about the balances."""
 
     def __init__(self, recording: Recording, debits: list[Call]) -> None:
-        self._limit = recording.info.int_option("max_balance") or inf
+        self._limit = recording.info.facts.max_balance or inf
         self._readings: defaultdict[str, list[_BalanceReading]] = defaultdict(list)
         for account, reading in _readings_of(recording):
             self._readings[account].append(reading)
@@ -152,8 +157,8 @@ def _item_account(item: int) -> str:
 
 
 def _readings_of(recording: Recording) -> Iterator[tuple[str, _BalanceReading]]:
-    """Yield each balance that the options declare for the start, or that an answer showed."""
-    opening = recording.info.int_option("balance")
+    """Yield each balance that is stated for the start, or that an answer showed."""
+    opening = recording.info.facts.opening_balance
     declared = opening_balances(recording) if opening is None else {ONLY_ACCOUNT: opening}
     for account, balance in declared.items():
         yield account, _BalanceReading(BEFORE_FIRST_ROW, BEFORE_FIRST_ROW, balance)

@@ -9,20 +9,12 @@ from enum import StrEnum
 from typing import ClassVar
 
 import msgspec
+from msgspec.structs import replace
 
 from chaosctl.node.event import Event
+from chaosctl.node.facts import BrokerKind, BrokerSync, Facts
 from chaosctl.node.messages import Message
-from chaosctl.node.pattern import (
-    REQUEST_TIMEOUT_S,
-    BrokerKind,
-    BrokerSync,
-    Interval,
-    Mode,
-    RequestTimeout,
-    Retry,
-    Timeout,
-    Tries,
-)
+from chaosctl.node.pattern import REQUEST_TIMEOUT_S, Interval, Mode, RequestTimeout, Retry, Timeout, Tries
 from chaosctl.node.tables import ChangedRows, Cursor
 from chaosctl.patterns.transactions.accounts import SequentialCommitOptions, holder_of, negate
 from chaosctl.patterns.transactions.events import Effects
@@ -340,3 +332,8 @@ class OutboxOptions(SequentialCommitOptions, frozen=True):
     def transit_timeout(self) -> float:
         """How long a message that a broker has acknowledged may take before it counts as missing, in seconds."""
         return 10 * self.retry_interval
+
+    def facts(self) -> Facts:
+        return replace(
+            super().facts(), max_balance=self.max_balance or None, broker=self.broker, broker_sync=self.broker_sync
+        )

@@ -7,6 +7,7 @@ has three nodes, so two are a quorum.
 
 import pytest
 
+from chaosctl import Facts
 from tests.analysis.checks.recording_builder import RecordingBuilder
 
 
@@ -219,7 +220,7 @@ def test_minority_does_not_serve(query, groups, verdict):
 
 @pytest.mark.parametrize(("node", "verdict"), [("n1", "pass"), ("n3", "fail")])
 def test_tie_breaker_decides_between_halves(node, verdict):
-    run = RecordingBuilder(nodes=4, options={"tie_breaker": "n2"})
+    run = RecordingBuilder(nodes=4, facts=Facts(tie_breaker="n2"))
     run.fault(1000, 2000, groups=[["n1", "n2"], ["n3", "n4"]])
     run.call("who-leads", 1100, 1150, node=node).call("who-leads", 1200, 1250, "fail:abort", node="n3")
     assert run.check("no-minority-progress").result == verdict
@@ -246,7 +247,7 @@ def test_grants_grow_across_restarts():
     [("n1", [], "pass"), ("n2", ["n1"], "pass"), ("n1", ["n1"], "fail"), ("n1", ["n1", "n2"], "pass")],
 )
 def test_leader_has_committed_entries(leader, behind, verdict):
-    run = RecordingBuilder(f"{leader} became_leader term=1", nodes=3, options={"behind": behind})
+    run = RecordingBuilder(f"{leader} became_leader term=1", nodes=3, facts=Facts(nodes_behind=tuple(behind)))
     assert run.check("leader-completeness").result == verdict
 
 

@@ -9,6 +9,7 @@ Each event is written as `node event field=value`. `@100` sets its time in ms, `
 
 import pytest
 
+from chaosctl import Facts
 from tests.analysis.checks.recording_builder import END_MS, RecordingBuilder
 
 BUSY_AT_345_MS = "!runner machine_busy process=n2 delay_ns=20e6 timeout_ns=10e6 delays=[[345e6,20e6]]"
@@ -92,7 +93,7 @@ def test_workers_reject_old_epochs(events, verdict):
     ],
 )
 def test_manual_promotion_needs_a_command(switch, commands, events, verdict):
-    run = task_run(events, "1", options={"failover": switch})
+    run = task_run(events, "1", facts=Facts(is_failover_manual=switch == "manual"))
     for node, at_ms in commands:
         run.fault(at_ms, at_ms, name="person", kind="operator", keys={"command": "promote"}, targets=[node])
     assert run.check("no-automatic-failover").result == verdict

@@ -8,6 +8,7 @@ Each event is written as `node event field=value`. `@100` sets its time in ms.
 
 import pytest
 
+from chaosctl import Facts
 from tests.analysis.checks.recording_builder import END_MS, RecordingBuilder
 
 STEP_MS = 100
@@ -22,7 +23,7 @@ def parse_account(operations: str, *ledgers: list[list[int]], events: str = "") 
     =>3/120      a read of the balance
     &...         starts together with the previous operation
     """
-    run = RecordingBuilder(events, workload="account", options={"balance": 100})
+    run = RecordingBuilder(events, workload="account", facts=Facts(opening_balance=100))
     start_ms = 0
     for step, text in enumerate(operations.split(), start=1):
         if not text.startswith("&"):
@@ -95,7 +96,7 @@ TWO_COPIES = "@10 n1 accepted ballot=1 value=2; n2 accepted ballot=1 value=2"
 )
 def test_acknowledgement_needs_enough_replicas(nodes, events, rule, verdict):
     deposit = {"number": 1, "amount": 20}
-    run = RecordingBuilder(events, nodes, options={"quorum": rule})
+    run = RecordingBuilder(events, nodes, facts=Facts(acknowledges_alone=rule == "none"))
     run.call("deposit", 5, 100, value=deposit, result=deposit | {"index": 2, "balance": 120})
     assert run.check("replicated-before-ack").result == verdict
 

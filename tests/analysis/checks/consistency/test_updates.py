@@ -6,6 +6,7 @@ marks an event that the runner recorded. An outcome is "ok", "fail:why" or "info
 
 import pytest
 
+from chaosctl import Facts
 from tests.analysis.checks.recording_builder import END_MS, RecordingBuilder
 
 
@@ -138,5 +139,5 @@ def test_hints_are_delivered(is_confirmed, events, expected):
 
 
 def test_hint_due_after_the_run_is_not_lost():
-    run = RecordingBuilder(options={"handoff_interval": 10.0}).message("n1", "n1", "hint", replica="n3", key="key/0")
+    run = RecordingBuilder(facts=Facts(handoff_interval_s=10.0)).message("n1", "n1", "hint", replica="n3", key="key/0")
     assert run.message("n1", "n1", "hint_ok").check("hints-delivered").result == "unknown"

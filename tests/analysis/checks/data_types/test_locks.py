@@ -6,6 +6,7 @@
 import pytest
 
 from chaosctl.analysis.metrics import measure
+from chaosctl.runner.workloads.lock import LockOptions
 from tests.analysis.checks.recording_builder import RecordingBuilder
 
 REFUSED = "fail:precondition-failed"
@@ -21,7 +22,7 @@ def parse_lock_history(text: str, **options) -> RecordingBuilder:
     a!20-     the release is refused: the service says that a does not hold the lock
     a!20x     the service aborts the release, which says nothing about the lock
     """
-    run = RecordingBuilder(workload_options=options)
+    run = RecordingBuilder(facts=LockOptions(**options).facts())
     for word in text.split():
         if "!" in word:
             add_release(run, word)

@@ -2,6 +2,7 @@
 
 import pytest
 
+from chaosctl import Facts
 from chaosctl.analysis.metrics import measure_all
 from tests.analysis.checks.recording_builder import RecordingBuilder
 
@@ -63,7 +64,7 @@ def test_one_node_must_not_refuse_for_ever_but_a_follower_may():
         pytest.param(history("bank", lambda at_ms, _: 2000 <= at_ms < 9000), id="a success ends the refusals"),
         pytest.param(history("bank", lambda at_ms, _: at_ms >= 9500), id="a few conflicts at the end"),
         pytest.param(history("bank", lambda at_ms, _: at_ms % 2500 > 0), id="conflicts refuse most requests"),
-        pytest.param(history("bank", after_fault, options={"max_balance": 54}), id="the receiver is full"),
+        pytest.param(history("bank", after_fault, facts=Facts(max_balance=54)), id="the receiver is full"),
         pytest.param(
             history("bank", after_fault, left=lambda at_ms: 0 if 2000 <= at_ms < 9900 else 1000),
             id="the money came back only at the end",

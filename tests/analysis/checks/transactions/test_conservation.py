@@ -9,6 +9,7 @@ and `!` marks an event that the runner recorded.
 
 import pytest
 
+from chaosctl.patterns.transactions.accounts import AccountOptions
 from tests.analysis.checks.recording_builder import END_MS, RecordingBuilder
 
 SALE = 'n2 prepared gid=g effects={"sold/i0":1,"revenue/i0":7}; @100 n2 committed gid=g'
@@ -23,7 +24,8 @@ OPTIONS = {"accounts": 3, "balance": 100, "items": 1, "units": 9}
 
 def judge_audit(events, balances, begin_ms, end_ms, **options):
     """Return the verdict for one audit of n2 that returned `balances`."""
-    run = RecordingBuilder(events, options=OPTIONS | options)
+    facts = AccountOptions(**OPTIONS | options).facts()
+    run = RecordingBuilder(events, facts=facts, has_database_servers="backend" in options)
     run.call("audit", begin_ms, end_ms, node="n2", result=balances)
     return str(run.check("no-fractured-reads-per-node").result)
 
@@ -80,7 +82,7 @@ def test_audit_with_many_concurrent_commits_is_skipped():
 
 
 def test_every_audit_counts():
-    run = RecordingBuilder(TRANSFERS, options=OPTIONS)
+    run = RecordingBuilder(TRANSFERS, facts=AccountOptions(**OPTIONS).facts())
     run.call("audit", 50, 60, node="n2", result={"a0": 95, "a2": 105})
     run.call("audit", 150, 160, node="n2", result={"a0": 95, "a2": 105}, final=True)
     result = run.check("no-fractured-reads-per-node")
@@ -89,6 +91,9 @@ def test_every_audit_counts():
 
 
 def test_unknown_without_audits_or_options():
-    assert RecordingBuilder(TRANSFERS, options=OPTIONS).check("no-fractured-reads-per-node").result == "unknown"
+    assert (
+        RecordingBuilder(TRANSFERS, facts=AccountOptions(**OPTIONS).facts()).check("no-fractured-reads-per-node").result
+        == "unknown"
+    )
     run = RecordingBuilder(TRANSFERS).call("audit", 150, 160, node="n2", result={"a0": 95, "a2": 105})
     assert run.check("no-fractured-reads-per-node").result == "unknown"

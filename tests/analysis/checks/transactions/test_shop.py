@@ -11,6 +11,7 @@ Each event is written as `node event field=value`. `@100` sets its time in ms.
 
 import pytest
 
+from chaosctl import Facts
 from tests.analysis.checks.recording_builder import END_MS, RecordingBuilder
 
 PLACEMENT = {"storefront": ("n1", "n2"), "stock": ("n2", "n3"), "payment": ("n3",)}
@@ -20,7 +21,7 @@ def shop_run(
     orders: str, books: dict | None = None, sales: dict | None = None, charges: dict | None = None
 ) -> RecordingBuilder:
     """Parse orders: `1:0` is order 1 for item 0, and `2:0?` is indeterminate. Final reads are given per node."""
-    run = RecordingBuilder(workload="shop", placement=PLACEMENT, options={"units": 3, "ttl": 0.3})
+    run = RecordingBuilder(workload="shop", placement=PLACEMENT, facts=Facts(units_per_item=3, staleness_bound_s=0.3))
     for position, word in enumerate(orders.split()):
         number, _, item = word.rstrip("?").partition(":")
         value = {"number": int(number), "item": int(item)}
@@ -125,7 +126,7 @@ STOCK_LEVELS = "@1 n3 stocked item=0 left=3; @1000 n3 sold order=1 item=0 left=2
     ],
 )
 def test_cached_levels_expire(at_ms, left, expected):
-    run = RecordingBuilder(STOCK_LEVELS, placement=PLACEMENT, options={"ttl": 0.3})
+    run = RecordingBuilder(STOCK_LEVELS, placement=PLACEMENT, facts=Facts(staleness_bound_s=0.3))
     run.call("browse", at_ms, at_ms + 10, value=0, result={"item": 0, "left": {"n3": left}})
     assert run.check("bounded-staleness").result == expected
 

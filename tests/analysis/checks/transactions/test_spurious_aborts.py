@@ -11,6 +11,7 @@ import pytest
 
 from chaosctl.analysis.verdict.checking import judge_check
 from chaosctl.node.messages import RUNNER
+from chaosctl.patterns.transactions.saga import SagaOptions
 from chaosctl.recording.records import EventRow
 from tests.analysis.checks.recording_builder import RecordingBuilder
 
@@ -25,7 +26,7 @@ DEBITED = f"{RESERVED}; n2 committed gid=g"
 
 def refused_transfer(events: str, amount: int, extra_fields: dict | None = None, **options) -> RecordingBuilder:
     """Return a run in which a client is refused a transfer of `amount`. `options` are those of the bank."""
-    run = RecordingBuilder(events, options=OPTIONS | options)
+    run = RecordingBuilder(events, facts=SagaOptions(**OPTIONS | options).facts())
     transfer = {"from": "a0", "to": "a1", "amount": amount} | (extra_fields or {})
     return run.call("transfer", SENT_MS, ANSWERED_MS, "fail:abort", value=transfer)
 
@@ -72,7 +73,7 @@ def test_poor_guarantor_justifies_a_refusal(taken, expected):
 
 
 def test_refusal_without_a_request_is_ignored():
-    run = RecordingBuilder(REFUSED, options=OPTIONS)
+    run = RecordingBuilder(REFUSED, facts=SagaOptions(**OPTIONS).facts())
     transfer = {"from": "a0", "to": "a1", "amount": 1}
     run.call("transfer", REFUSED_MS + 100, REFUSED_MS + 200, "fail:abort", value=transfer)  # Sent after the refusal.
     assert run.check("no-spurious-aborts").result == "pass"
@@ -80,7 +81,7 @@ def test_refusal_without_a_request_is_ignored():
 
 @pytest.mark.parametrize("outcome", ["info:net-timeout", "fail:temporarily-unavailable"])
 def test_a_request_is_blamed_only_if_its_own_client_got_the_refusal(outcome):
-    run = RecordingBuilder(REFUSED, options=OPTIONS)
+    run = RecordingBuilder(REFUSED, facts=SagaOptions(**OPTIONS).facts())
     run.call("transfer", SENT_MS, ANSWERED_MS, outcome, value={"from": "a0", "to": "a1", "amount": 1})
     assert run.check("no-spurious-aborts").result == "pass"
 

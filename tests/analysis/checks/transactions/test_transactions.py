@@ -8,9 +8,10 @@ a restart, and `!` marks an event that the runner recorded.
 
 import pytest
 
+from chaosctl import Facts
 from tests.analysis.checks.recording_builder import END_MS, RecordingBuilder
 
-OPTIONS = {"accounts": 2, "balance": 100}
+FACTS = Facts(opening_balances={"a0": 100, "a1": 100})
 TRANSFER = {"from": "a0", "to": "a1", "amount": 5}
 
 # The balances of each node after g.
@@ -178,9 +179,7 @@ def test_resent_commit_counts_once():
     ],
 )
 def test_balances_follow_from_commits(balances, verdict):
-    assert (
-        with_final_audits(RecordingBuilder(COMMITTED, options=OPTIONS), balances).check("idempotency").result == verdict
-    )
+    assert with_final_audits(RecordingBuilder(COMMITTED, facts=FACTS), balances).check("idempotency").result == verdict
 
 
 @pytest.mark.parametrize(
@@ -194,7 +193,7 @@ def test_balances_follow_from_commits(balances, verdict):
 )
 def test_unreported_commit_is_no_violation(name, backend, verdict):
     run = RecordingBuilder(
-        f'{COMMITTED}; n2 prepared gid=h effects={{"a0":-7}}', options=OPTIONS | {"backend": backend}
+        f'{COMMITTED}; n2 prepared gid=h effects={{"a0":-7}}', facts=FACTS, has_database_servers=backend != "embedded"
     )
     result = with_final_audits(run, {"n2": {"a0": 88}, "n3": {"a1": 105}}).check(name)
     assert result.result == verdict
@@ -202,7 +201,7 @@ def test_unreported_commit_is_no_violation(name, backend, verdict):
 
 @pytest.mark.parametrize("balance", [100, 95], ids=["without it", "with it"])
 def test_audit_may_include_a_concurrent_commit(balance):
-    run = RecordingBuilder(f"{BEGAN}; {PREPARED}; @end n2 committed gid=g", options=OPTIONS)
+    run = RecordingBuilder(f"{BEGAN}; {PREPARED}; @end n2 committed gid=g", facts=FACTS)
     assert with_final_audits(run, {"n2": {"a0": balance}}).check("idempotency").result == "pass"
 
 
@@ -249,7 +248,7 @@ def test_nothing_stays_in_doubt(events, verdict):
     ],
 )
 def test_money_is_conserved(events, balances, verdict):
-    run = with_final_audits(RecordingBuilder(events, options=OPTIONS), balances)
+    run = with_final_audits(RecordingBuilder(events, facts=FACTS), balances)
     assert run.check("conservation").result == verdict
 
 
@@ -267,7 +266,7 @@ H_HAS_LEFT = 'n1 began gid=h participants=n2+n3; n2 prepared gid=h effects={"a0"
     ],
 )
 def test_money_that_a_disk_has_lost_is_told_from_money_in_flight(events, a0, a1, lost):
-    run = with_final_audits(RecordingBuilder(events, options=OPTIONS), {"n2": {"a0": a0}, "n3": {"a1": a1}})
+    run = with_final_audits(RecordingBuilder(events, facts=FACTS), {"n2": {"a0": a0}, "n3": {"a1": a1}})
     result = run.check("conservation")
     assert result.result == ("fail" if lost else "unknown")
     assert sum(damage.amount for damage in result.damage) == lost
@@ -275,7 +274,7 @@ def test_money_that_a_disk_has_lost_is_told_from_money_in_flight(events, a0, a1,
 
 def test_system_gets_time_to_repeat_an_erased_commit():
     crash = "@end-100 !n3 killed; @end-50 !n3 started wiped=true; !n3 ready"
-    run = with_final_audits(RecordingBuilder(f"{COMMITTED}; {crash}", options=OPTIONS), ONLY_DEBITED)
+    run = with_final_audits(RecordingBuilder(f"{COMMITTED}; {crash}", facts=FACTS), ONLY_DEBITED)
     result = run.check("conservation")
     assert (result.result, "but it had only" in result.why) == ("unknown", True)
 
@@ -299,7 +298,7 @@ def test_unknown_without_opening_balances():
     ],
 )
 def test_no_account_is_overdrawn(balance, events, verdict):
-    run = RecordingBuilder(events, options=OPTIONS)
+    run = RecordingBuilder(events, facts=FACTS)
     if balance is not None:
         run.call("audit", 50, 60, result={"a0": balance, "a1": 7})
     assert run.check("no-overdraft").result == verdict
@@ -384,7 +383,7 @@ def test_early_audits_give_the_opening_balances(final_balances, verdict):
     "name", ["atomic-commit", "no-in-doubt-transactions", "response-matches-outcome", "conservation"]
 )
 def test_incomplete_recording_does_not_fail(name):
-    run = RecordingBuilder(ONLY_N2_COMMITTED, options=OPTIONS)
+    run = RecordingBuilder(ONLY_N2_COMMITTED, facts=FACTS)
     run.call("transfer", 0, 20, value=TRANSFER)
     run.complete = False
     assert with_final_audits(run, ONLY_DEBITED).check(name).result == "unknown"

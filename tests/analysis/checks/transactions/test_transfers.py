@@ -10,6 +10,7 @@ Each event is written as `node event field=value`. `@100` sets its time in ms, `
 
 import pytest
 
+from chaosctl import Facts
 from tests.analysis.checks.recording_builder import GRACE_START_MS, MS, RecordingBuilder
 
 DEBIT = 'n1 prepared gid=g effects={"a0":-5}; n1 committed gid=g'
@@ -109,7 +110,7 @@ DEAD_LETTER = f"{THREE_DELIVERIES}; n1 dead_lettered message=g gid=g tries=3"
     ],
 )
 def test_deliveries_are_limited(events, verdict):
-    run = RecordingBuilder(events, options={"max_attempts": 3})
+    run = RecordingBuilder(events, facts=Facts(max_deliveries=3))
     assert run.check("no-stuck-messages").result == verdict
 
 
