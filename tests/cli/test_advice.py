@@ -26,6 +26,8 @@ PRINTED_BY = COMMAND_FILES | {
     "analysis/importing/checking.py": "check",
     "analysis/importing/inference.py": "check",
     "analysis/importing/data_types.py": "check",
+    "analysis/importing/initial_values.py": "check",
+    "analysis/importing/keys.py": "check",
     "cli/topics.py": "compare",  # Its options are parts of `compare` commands.
     "services/compose/services.py": "run validate sweep explore compare",
     "experiment/toml/diagnostics.py": "run validate sweep explore compare",

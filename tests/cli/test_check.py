@@ -124,7 +124,7 @@ def test_register_can_have_an_initial_value(check):
     read = "{:process 0 :type :invoke :f :read}\n{:process 0 :type :ok :f :read :value 0}\n"
     code, output = check(read)
     assert code == FAIL
-    assert "If it existed before the test, use --initial." in " ".join(output.split())
+    assert "If it existed before the test, use --initial 0," in " ".join(output.split())
     assert check(read, "--initial", "0").code == PASS
 
 

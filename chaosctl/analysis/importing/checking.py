@@ -7,22 +7,25 @@ A wrong guess can make a correct system fail. So the result lists every assumpti
 the options that might explain it.
 """
 
+import json
+import shlex
 from collections.abc import Collection
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import msgspec
 
 from chaosctl.analysis.checks import OBJECT_CHECKS, QUEUE_CHECKS
 from chaosctl.analysis.checks.consistency.objects import split_by_key
 from chaosctl.analysis.checks.evidence import count_text, value_text
-from chaosctl.analysis.checks.linearizability.models import Mutex, ReentrantMutex, Register
+from chaosctl.analysis.checks.linearizability.models import Model, Mutex, ReentrantMutex
 from chaosctl.analysis.facts.transactions.balances import opening_balances
 from chaosctl.analysis.findings.result import CheckResult, Verdict, untested
-from chaosctl.analysis.importing.data_types import BANK_CHECKS, DATA_TYPES, HISTORY_CHECKS
+from chaosctl.analysis.importing.data_types import BANK_CHECKS, DATA_TYPES, HISTORY_CHECKS, Keys
 from chaosctl.analysis.importing.formats import ImportedHistory, import_history
-from chaosctl.analysis.importing.inference import HistoryOptions, PreparedHistory, prepare_history, values_by_key_text
+from chaosctl.analysis.importing.inference import HistoryOptions, PreparedHistory, readings_of
+from chaosctl.analysis.importing.initial_values import first_shown_value
 from chaosctl.analysis.verdict.checking import judge_check
 from chaosctl.experiment.suggestions import unknown_name_text
 from chaosctl.recording.calls import Call, calls_of
@@ -55,13 +58,13 @@ def check_history(path: Path, options: HistoryOptions) -> CheckedHistory:
         _require_known("model", options.data_type, DATA_TYPES)
 
     imported = import_history(path)
-    history = prepare_history(path, imported, options)
-    if options.checks:
-        results = {name: _run_check(name, history) for name in options.checks}
-    else:
-        results = _run_default_checks(history)
-    if imported.sorted_by_time is not None:
-        history, results = _in_time_order(history, results, path, imported, options)
+    history, results = _judge(path, imported, options)
+    notes = list(history.notes)
+    if history.assumptions:
+        notes.append(f"Assumed: {'; '.join(history.assumptions)}.")
+    if _has_failure(results):
+        notes += _initial_hints(path, imported, options, history)
+        notes += _lock_hints(history)
 
     return CheckedHistory(
         path=str(path),
@@ -70,7 +73,7 @@ def check_history(path: Path, options: HistoryOptions) -> CheckedHistory:
         has_times=imported.has_times,
         recording=history.recording,
         checks=results,
-        notes=_notes(history, results),
+        notes=notes,
     )
 
 
@@ -80,6 +83,48 @@ def _require_known(option: str, name: str, valid_names: Collection[str]) -> None
 
 
 # Running the checks.
+
+
+class _Judged(NamedTuple):
+    history: PreparedHistory
+    results: dict[str, CheckResult]
+
+
+def _judge(path: Path, imported: ImportedHistory, options: HistoryOptions) -> _Judged:
+    """Check each reading of the history, in each order of its rows. A result is unknown unless all of them agree."""
+    by_rows = _judge_readings(path, imported, options)
+    if imported.sorted_by_time is None:
+        return by_rows
+    if not imported.sorted_by_time:
+        invalid = untested("Sorted by time, the rows are not a valid history.")
+        advice = "Correct the times, or remove them if the order is right."
+        return _Judged(by_rows.history, dict.fromkeys(by_rows.results, invalid.with_advice(advice)))
+
+    # Reports show this history, because only in it does each row have the time that the file gives it.
+    recording = replace(imported.recording, operations=imported.sorted_by_time)
+    same_checks = replace(options, checks=tuple(by_rows.results))
+    history, by_time = _judge_readings(path, replace(imported, recording=recording), same_checks)
+    return _Judged(history, {name: _if_orders_agree(by_rows.results[name], by_time[name]) for name in by_time})
+
+
+def _judge_readings(path: Path, imported: ImportedHistory, options: HistoryOptions) -> _Judged:
+    """Return the first reading and its results. One that the reading without keys contradicts is unknown."""
+    history, *others = readings_of(path, imported, options)
+    if options.checks:
+        results = {name: _run_check(name, history) for name in options.checks}
+    else:
+        results = _run_default_checks(history)
+    for other in others:
+        results = {name: _if_readings_agree(result, _run_check(name, other)) for name, result in results.items()}
+    return _Judged(history, results)
+
+
+def _if_readings_agree(with_keys: CheckResult, without_keys: CheckResult) -> CheckResult:
+    if with_keys.result is without_keys.result:
+        return with_keys
+    verdicts = f'With keys, the verdict is "{with_keys.result}", and without keys it is "{without_keys.result}".'
+    why = f"The rows do not show whether their values have keys. {verdicts}"
+    return untested(why).with_advice("Choose with --keyed or --no-keyed.")
 
 
 def _run_default_checks(history: PreparedHistory) -> dict[str, CheckResult]:
@@ -97,27 +142,7 @@ def _run_default_checks(history: PreparedHistory) -> dict[str, CheckResult]:
     return results
 
 
-def _in_time_order(
-    history: PreparedHistory,
-    results: dict[str, CheckResult],
-    path: Path,
-    imported: ImportedHistory,
-    options: HistoryOptions,
-) -> tuple[PreparedHistory, dict[str, CheckResult]]:
-    """Return the history sorted by time, and its results. One that the order of the rows contradicts is unknown.
-
-    Reports show this history, because only in it does each row have the time that the file gives it.
-    """
-    if not imported.sorted_by_time:
-        invalid = untested("Sorted by time, the rows are not a valid history.")
-        advice = "Correct the times, or remove them if the order is right."
-        return history, dict.fromkeys(results, invalid.with_advice(advice))
-    recording = replace(imported.recording, operations=imported.sorted_by_time)
-    by_time = prepare_history(path, replace(imported, recording=recording), options)
-    return by_time, {name: _if_agreed(result, _run_check(name, by_time)) for name, result in results.items()}
-
-
-def _if_agreed(by_rows: CheckResult, by_time: CheckResult) -> CheckResult:
+def _if_orders_agree(by_rows: CheckResult, by_time: CheckResult) -> CheckResult:
     """Return a result only if both orders give it, because we cannot know whether the rows or the clocks are wrong."""
     if by_rows.result is by_time.result:
         return by_time
@@ -141,8 +166,17 @@ def _run_check(name: str, history: PreparedHistory) -> CheckResult:
     if not history.is_keyed or history.model is None:
         return judge_check(name, history.recording)
 
-    recording_by_key = split_by_key(history.recording, history.model)
+    recording_by_key = _single_objects(history, history.model)
     return _worst_of_keys({key: judge_check(name, recording) for key, recording in recording_by_key.items()})
+
+
+def _single_objects(history: PreparedHistory, model: Model) -> dict[Any, Recording]:
+    """Return the history of each key, with values and a declaration that have no keys."""
+    semantics = DATA_TYPES[history.data_type].semantics(has_keys=False)
+    recordings = {}
+    for key, recording in split_by_key(history.recording, model).items():
+        recordings[key] = replace(recording, info=msgspec.structs.replace(recording.info, semantics=semantics))
+    return recordings
 
 
 def _worst_of_keys(result_by_key: dict[Any, CheckResult]) -> CheckResult:
@@ -155,30 +189,58 @@ def _worst_of_keys(result_by_key: dict[Any, CheckResult]) -> CheckResult:
     return result.with_reason(result.reason._replace(claim=f"Key {value_text(first_key)}: {result.claim}"))
 
 
-# Notes for the user.
+# Options that may explain a failure, if it comes from a wrong assumption and not from a bug.
 
 
-def _notes(history: PreparedHistory, results: dict[str, CheckResult]) -> list[str]:
-    """Return sentences on how the file was read, what was assumed, and which assumptions may explain a failure."""
-    notes = list(history.notes)
-    if history.assumptions:
-        notes.append(f"Assumed: {'; '.join(history.assumptions)}.")
-    if any(check.result == Verdict.FAIL for check in results.values()):
-        notes += _failure_hints(history)
-    return notes
+def _has_failure(results: dict[str, CheckResult]) -> bool:
+    return any(check.result is Verdict.FAIL for check in results.values())
 
 
-def _failure_hints(history: PreparedHistory) -> list[str]:
-    """Suggest options for failures that may come from a wrong assumption and not from a bug."""
-    hints = []
-    if history.unwritten_values and isinstance(history.model, Register):
-        values = values_by_key_text(history.unwritten_values)
-        hints.append(f"No client wrote {values}. If it existed before the test, use --initial.")
+def _initial_hints(
+    path: Path, imported: ImportedHistory, options: HistoryOptions, history: PreparedHistory
+) -> list[str]:
+    """Name the --initial that the first reads suggest. We check the history with it, to say whether it is enough."""
+    candidates = [] if options.initial_json else _initial_candidates(history)
+    if not candidates:
+        return []
+    advice = "Clients saw data before any client had written it. If it existed before the test, use --initial"
+    for initial_json in candidates:
+        if not _has_failure(_judge(path, imported, replace(options, initial_json=initial_json)).results):
+            return [f"{advice} {shlex.quote(initial_json)}, with which no check fails."]
+    return [f"{advice} {shlex.quote(candidates[-1])}. A check fails with that too."]
 
+
+def _initial_candidates(history: PreparedHistory) -> list[str]:
+    """Return values for --initial, as JSON. One value for all keys comes first, because it is shorter."""
+    if history.model is None or DATA_TYPES[history.data_type].keys is not Keys.IN_PAIRS:
+        return []
+    if not history.is_keyed:
+        value = first_shown_value(history.recording, history.model)
+        return [] if value is None else [_as_json(value)]
+
+    by_key = {}
+    for key, recording in _single_objects(history, history.model).items():
+        value = first_shown_value(recording, history.model)
+        if value is not None:
+            by_key[str(key)] = value
+    if not by_key:
+        return []
+    first, *others = by_key.values()
+    is_uniform = all(value == first for value in others)
+    if is_uniform and not isinstance(first, dict):  # --initial would take an object for values by key.
+        return [_as_json(first), _as_json(by_key)]
+    return [_as_json(by_key)]
+
+
+def _as_json(value: object) -> str:
+    return json.dumps(value, separators=(",", ":"), ensure_ascii=False)
+
+
+def _lock_hints(history: PreparedHistory) -> list[str]:
     forbids_reentry = isinstance(history.model, Mutex) and not isinstance(history.model, ReentrantMutex)
     if forbids_reentry and _has_reacquired_lock(calls_of(history.recording)):
-        hints.append("An owner acquired the lock again. If the lock allows this, use --model reentrant-mutex.")
-    return hints
+        return ["An owner acquired the lock again. If the lock allows this, use --model reentrant-mutex."]
+    return []
 
 
 def _has_reacquired_lock(calls: list[Call]) -> bool:

@@ -10,6 +10,7 @@ A history of `enqueue` and `dequeue` is a "queue". But the names of operations a
 from collections.abc import Callable, Sequence
 from collections.abc import Set as AbstractSet
 from dataclasses import dataclass, replace
+from enum import Enum, auto
 from itertools import chain
 from pathlib import Path
 
@@ -30,6 +31,8 @@ from chaosctl.analysis.facts.data.micro_ops import READS, WRITES
 from chaosctl.analysis.importing import shapes
 from chaosctl.recording.calls import Call
 from chaosctl.recording.recording import Recording
+from chaosctl.recording.semantics import VERBS, Semantics, Verb
+from chaosctl.recording.semantics import DataType as DeclaredType
 from chaosctl.support.errors import BadInput
 
 BANK_CHECKS = ("conservation", "response-matches-outcome", "no-overdraft")
@@ -39,10 +42,27 @@ MAX_SUGGESTED_TYPES = 3
 CallsPredicate = Callable[[list[Call]], bool]
 
 
+OTHER_NAMES: dict[str, Verb] = {"broadcast": "add", "increment": "add"}
+"""The operations that other tools do not name after their verb."""
+
+
+class Keys(Enum):
+    """How the values of a data type name their object, if there are several objects."""
+
+    NONE = auto()
+    """There is one object, or the operations have a form of their own, as transactions do."""
+    IN_PAIRS = auto()
+    """Each value is [key, value]."""
+    LOCK_NAMES = auto()
+    """The whole value is the key."""
+
+
 @dataclass(frozen=True, kw_only=True)
 class DataType:
     """A data type that a history may exercise, and the checks that apply to it."""
 
+    declared_as: DeclaredType
+    """The data type in its `Semantics`. It is "none" if no workload can have this type, and only `model` knows it."""
     operations: AbstractSet[str]
     checks: tuple[str, ...]
     """The checks that --check may name."""
@@ -51,8 +71,9 @@ class DataType:
     """A weaker check to add if the default does not pass: the system may promise less, or the search may give up."""
     model: type[Model] | None = None
     """How one object behaves if operations come one at a time."""
-    fits: CallsPredicate = lambda _calls: True
-    """Whether the values of the calls have the right shape."""
+    keys: Keys = Keys.NONE
+    fits: CallsPredicate | None = None
+    """Whether the values of the calls have the right shape. By default, the model decides."""
     is_likely: CallsPredicate = lambda _calls: True
     """Whether to assume this data type if it fits and the user names no model."""
     prepare: Callable[[Recording], Recording] = lambda recording: recording
@@ -65,16 +86,43 @@ class DataType:
         """Whether each operation is a transaction, which names its keys itself."""
         return self.operations == {"txn"}
 
+    def new_model(self, *, has_keys: bool) -> Model | None:
+        """Return the model for a history with or without keys, if the type has one."""
+        if self.model is None:
+            return None
+        model = self.model()
+        model.keyed = has_keys
+        return model
 
-def _object_type(model: type[Model], *other_checks: str, fallback_check: str | None = None) -> DataType:
+    def accepts(self, calls: list[Call], *, has_keys: bool) -> bool:
+        """Return whether the calls have the names and the values of this type."""
+        if not {call.invoked.f for call in calls} <= self.operations:
+            return False
+        if self.fits is not None:
+            return self.fits(calls)
+        model = self.new_model(has_keys=has_keys)
+        return model is None or fits_model(model, calls)
+
+    def semantics(self, *, has_keys: bool) -> Semantics:
+        """Return the declaration of a history of this type. An operation that it omits has its name as its verb."""
+        verbs: dict[str, Verb] = {verb: verb for verb in VERBS[self.declared_as]}
+        verbs |= {name: verb for name, verb in OTHER_NAMES.items() if name in self.operations}
+        always_has_keys = self.is_transactional or self.declared_as == "log"
+        return Semantics(self.declared_as, verbs, is_keyed=has_keys or always_has_keys)
+
+
+def _object_type(
+    declared_as: DeclaredType, model: type[Model], *other_checks: str, fallback_check: str | None = None
+) -> DataType:
     """Return the type of an object that a model describes. Such an object is checked for linearizability."""
     return DataType(
+        declared_as=declared_as,
         operations=model.operations,
         checks=("linearizable", *other_checks),
         default_checks=("linearizable",),
         fallback_check=fallback_check,
         model=model,
-        fits=lambda calls: fits_model(model(), calls),
+        keys=Keys.IN_PAIRS,
         # An object may start with any value that a read can return. The keys of a multi-register hold anything.
         accepts_initial=lambda value: model is MultiRegister or model().accepts("read", value),
     )
@@ -82,7 +130,13 @@ def _object_type(model: type[Model], *other_checks: str, fallback_check: str | N
 
 def _lock_type(model: type[Model], is_likely: CallsPredicate) -> DataType:
     """Return the type of a lock with owners. Any values fit it, because `with_owners` rewrites them."""
-    return replace(_object_type(model), fits=lambda _calls: True, is_likely=is_likely, prepare=shapes.with_owners)
+    return replace(
+        _object_type("lock", model),
+        keys=Keys.NONE,
+        fits=lambda _calls: True,
+        is_likely=is_likely,
+        prepare=shapes.with_owners,
+    )
 
 
 def _is_list(value: object) -> bool:
@@ -90,6 +144,7 @@ def _is_list(value: object) -> bool:
 
 
 RW_REGISTER = DataType(
+    declared_as="rw-register",
     operations={"txn"},
     checks=(*ISOLATION_CHECKS, "long-fork"),
     default_checks=("strict-serializable",),
@@ -102,16 +157,22 @@ DATA_TYPES = {
     "owner-aware-mutex": _lock_type(OwnerAwareMutex, is_likely=shapes.has_named_owners),
     # We never assume that a lock is reentrant, because that would hide the bug of a plain lock that is granted twice.
     "reentrant-mutex": _lock_type(ReentrantMutex, is_likely=lambda _calls: False),
-    "register": _object_type(Register, *SESSION_CHECKS),
-    "cas-register": _object_type(Register, *SESSION_CHECKS),
-    "multi-register": _object_type(MultiRegister),
-    "kv": _object_type(KeyValue, *SESSION_CHECKS),
-    "mutex": _object_type(Mutex),
-    "queue": replace(_object_type(MODELS["queue"], *QUEUE_CHECKS), default_checks=("linearizable", "total-queue")),
-    "set": _object_type(MODELS["set"], "set-full", fallback_check="set-full"),
-    "counter": _object_type(MODELS["counter"], "counter-bounds", fallback_check="counter-bounds"),
-    "log": _object_type(MODELS["log"]),
+    "register": _object_type("register", Register, *SESSION_CHECKS),
+    "cas-register": _object_type("register", Register, *SESSION_CHECKS),
+    "multi-register": replace(_object_type("rw-register", MultiRegister), keys=Keys.NONE),
+    "kv": _object_type("none", KeyValue, *SESSION_CHECKS),
+    "mutex": replace(_object_type("lock", Mutex), keys=Keys.LOCK_NAMES),
+    "queue": replace(
+        _object_type("queue", MODELS["queue"], *QUEUE_CHECKS), default_checks=("linearizable", "total-queue")
+    ),
+    "set": _object_type("set", MODELS["set"], "set-full", fallback_check="set-full"),
+    "counter": replace(
+        _object_type("counter", MODELS["counter"], "counter-bounds", fallback_check="counter-bounds"),
+        prepare=shapes.with_amounts,
+    ),
+    "log": _object_type("none", MODELS["log"]),
     "drained-queue": DataType(
+        declared_as="queue",
         operations=MODELS["queue"].operations | {"drain"},
         checks=QUEUE_CHECKS,
         default_checks=("total-queue",),
@@ -119,6 +180,7 @@ DATA_TYPES = {
         accepts_initial=_is_list,
     ),
     "list-append": DataType(
+        declared_as="list-append",
         operations={"txn"},
         checks=ISOLATION_CHECKS,
         default_checks=("strict-serializable",),
@@ -127,18 +189,26 @@ DATA_TYPES = {
     ),
     "rw-register": RW_REGISTER,
     "broadcast": DataType(
+        declared_as="set",
         operations={"broadcast", "read"},
         checks=("set-full",),
         default_checks=("set-full",),
         fits=shapes.reads_return_lists,
         accepts_initial=_is_list,
     ),
-    "unique-ids": DataType(operations={"generate"}, checks=("unique-ids",), default_checks=("unique-ids",)),
-    "echo": DataType(operations={"echo"}, checks=("echo",), default_checks=("echo",)),
+    "unique-ids": DataType(
+        declared_as="unique-ids", operations={"generate"}, checks=("unique-ids",), default_checks=("unique-ids",)
+    ),
+    "echo": DataType(declared_as="echo", operations={"echo"}, checks=("echo",), default_checks=("echo",)),
     "kafka": DataType(
-        operations=set(shapes.KAFKA_SIGNATURES), checks=("kafka",), default_checks=("kafka",), fits=shapes.is_kafka
+        declared_as="log",
+        operations=set(shapes.KAFKA_SIGNATURES),
+        checks=("kafka",),
+        default_checks=("kafka",),
+        fits=shapes.is_kafka,
     ),
     "bank": DataType(
+        declared_as="bank",
         operations={"transfer", "read"},
         checks=BANK_CHECKS,
         default_checks=("conservation", "no-overdraft"),
@@ -157,7 +227,7 @@ HISTORY_CHECKS = tuple(dict.fromkeys(chain.from_iterable(data_type.checks for da
 EXPECTED_VALUES = {
     **dict.fromkeys(("long-fork", "multi-register", "rw-register"), 'a list of ["r" or "w", key, value] as value'),
     "list-append": 'a list of ["r" or "append", key, value] as value',
-    **dict.fromkeys(("register", "cas-register"), "cas [old new], or with keys [key [old new]]"),
+    **dict.fromkeys(("register", "cas-register"), "cas [old new], or with keys [key [old new]] or [key old new]"),
     **dict.fromkeys(("set", "log", "broadcast"), "reads that return lists"),
     **dict.fromkeys(("queue", "drained-queue"), "drains that return lists"),
     "counter": "integers",
@@ -168,7 +238,9 @@ EXPECTED_VALUES = {
 """The values that a data type requires, for error messages."""
 
 
-def choose_data_type(path: Path, calls: list[Call], requested: str | None, checks: Sequence[str]) -> str:
+def choose_data_type(
+    path: Path, calls: list[Call], requested: str | None, checks: Sequence[str], *, has_keys: bool
+) -> str:
     """Return the `requested` data type, or else the first one that fits the calls and supports `checks`.
 
     Raises BadInput if no data type fits, if the requested type does not fit, or if the history has only reads and could
@@ -180,7 +252,7 @@ def choose_data_type(path: Path, calls: list[Call], requested: str | None, check
     fitting_types = []
     likely_types = []
     for type_name, data_type in DATA_TYPES.items():
-        if operations <= data_type.operations and data_type.fits(calls):
+        if data_type.accepts(calls, has_keys=has_keys):
             fitting_types.append(type_name)
             if data_type.is_likely(calls):
                 likely_types.append(type_name)

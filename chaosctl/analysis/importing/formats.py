@@ -62,6 +62,8 @@ class ImportedHistory:
     """The value of an unwritten key, if the format defines one."""
     has_times: bool = True
     """Whether the rows of the file have times. Without times, only the order of the rows means something."""
+    has_key_field: bool = False
+    """Whether rows have a field `key`. Their values are then [key, value]."""
     notes: list[str] = field(default_factory=list)
     """Sentences that tell the user what the import had to assume."""
     sorted_by_time: list[Operation] | None = None
@@ -124,9 +126,17 @@ def _import_rows(format_name: str, file: "_HistoryFile", parsed: Iterable[RawRow
         raise BadInput(f"{file.path}: contains no operation.")
 
     recording = Recording(imported_run_info(file.path, built.operations), built.operations, faults=built.faults)
-    is_porcupine = any(row.has_key for row in rows) and _is_porcupine_store(built.operations)
+    has_key_field = any(row.has_key for row in rows)
+    is_porcupine = has_key_field and _is_porcupine_store(built.operations)
     initial = "" if is_porcupine else None
-    imported = ImportedHistory(format_name, recording, initial=initial, has_times=built.has_times, notes=built.notes)
+    imported = ImportedHistory(
+        format_name,
+        recording,
+        initial=initial,
+        has_times=built.has_times,
+        has_key_field=has_key_field,
+        notes=built.notes,
+    )
     if early := first_row_out_of_time(rows):
         imported.sorted_by_time = operations_by_time(rows)
         imported.notes.append(

@@ -5,7 +5,7 @@ Several data types share the names of their operations, and only the values tell
     txn [["append", "x", 1]]    list-append
     txn [["w", "x", 1]]         rw-register
 
-Sets and locks come in shapes that their models do not know, so the functions `with_...` rewrite them.
+Sets, counters and locks come in shapes that their models do not know, so the functions `with_...` rewrite them.
 """
 
 from collections.abc import Collection
@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 import msgspec
 from msgspec import structs
 
-from chaosctl.analysis.checks.consistency.objects import arguments_look_keyed, fits_model
+from chaosctl.analysis.checks.consistency.objects import fits_model
 from chaosctl.analysis.checks.evidence import value_text
 from chaosctl.analysis.checks.linearizability.models import MultiRegister
 from chaosctl.analysis.facts.data.micro_ops import MICRO_OP_LENGTH, READS
@@ -99,7 +99,7 @@ def is_long_fork(calls: list[Call]) -> bool:
     return longest_read > 1 and len(set(written_keys)) == len(written_keys)
 
 
-def writes_add_to_set(calls: list[Call]) -> bool:
+def writes_add_to_set(calls: list[Call], *, has_keys: bool) -> bool:
     """Return whether writes add elements to a list that reads return, as in Jepsen's comments test.
 
     In `write 1`, `write 2`, `read [1, 2]`, the names suggest a register. But no client wrote a list, so this is a set.
@@ -113,9 +113,9 @@ def writes_add_to_set(calls: list[Call]) -> bool:
             arguments.append(call.invoked.value)
         elif call.result is not None:
             results.append(call.result)
-    if arguments_look_keyed(calls):  # Each value is a pair [key, value].
-        arguments = [pair[1] for pair in arguments if isinstance(pair, list)]
-        results = [pair[1] for pair in results if isinstance(pair, list)]
+    if has_keys:
+        arguments = [value for _key, value in arguments]
+        results = [pair[-1] for pair in results if isinstance(pair, list) and pair]
 
     reads_lists = bool(results) and all(isinstance(value, list) for value in results)
     writes_lists = any(isinstance(value, list) for value in arguments)
@@ -125,6 +125,22 @@ def writes_add_to_set(calls: list[Call]) -> bool:
 def with_writes_as_adds(recording: Recording) -> Recording:
     """Return the history with each `write` renamed to `add`."""
     rows = [structs.replace(row, f="add") if row.f == "write" else row for row in recording.operations]
+    return replace(recording, operations=rows)
+
+
+def with_amounts(recording: Recording) -> Recording:
+    """Return the history of a counter with the amount 1 in each `increment` that has none."""
+    assert recording.info.semantics is not None, "the declaration says whether values have keys"
+    is_keyed = recording.info.semantics.is_keyed
+    rows = []
+    for row in recording.operations:
+        match row.f, row.value:
+            case "increment", [key, None] if is_keyed:
+                rows.append(structs.replace(row, value=[key, 1]))
+            case "increment", None if not is_keyed:
+                rows.append(structs.replace(row, value=1))
+            case _:
+                rows.append(row)
     return replace(recording, operations=rows)
 
 

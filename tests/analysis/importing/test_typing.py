@@ -5,7 +5,7 @@ import unicodedata
 import pytest
 
 from chaosctl.analysis.importing.formats import import_history
-from chaosctl.analysis.importing.inference import HistoryOptions, prepare_history
+from chaosctl.analysis.importing.inference import HistoryOptions, readings_of
 from chaosctl.support.errors import BadInput
 
 
@@ -14,7 +14,7 @@ def prepare(tmp_path):
     def write_and_prepare(text, **options):
         path = tmp_path / "history.edn"
         path.write_text(text, encoding="utf-8")
-        return prepare_history(path, import_history(path), HistoryOptions(**options))
+        return readings_of(path, import_history(path), HistoryOptions(**options))[0]
 
     return write_and_prepare
 
@@ -42,14 +42,6 @@ def test_a_string_keeps_its_punctuation(prepare):
     value = "a\N{FULLWIDTH COMMA}b"
     history = prepare(f'{{:process 0, :type :ok, :f :write, :value "{value}", :größe 1}}')
     assert history.recording.operations[-1].value == value
-
-
-@pytest.mark.parametrize("data_type", [None, "cas-register"])
-def test_a_flat_compare_and_set_is_told_its_keyed_form(prepare, data_type):
-    row = '{{:process 0 :type :ok :f :cas :value ["a" {}]}}'
-    with pytest.raises(BadInput, match=r"\[key \[old new\]\]"):
-        prepare(row.format('"x" "y"'), data_type=data_type)
-    assert prepare(row.format('["x" "y"]'), data_type=data_type).is_keyed
 
 
 @pytest.mark.parametrize("time", ["1000", "1000.0", '"1000"'])
