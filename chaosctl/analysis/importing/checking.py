@@ -22,7 +22,7 @@ from chaosctl.analysis.checks.evidence import count_text, value_text
 from chaosctl.analysis.checks.linearizability.models import Model, Mutex, ReentrantMutex
 from chaosctl.analysis.facts.transactions.balances import opening_balances
 from chaosctl.analysis.findings.result import CheckResult, Verdict, untested
-from chaosctl.analysis.importing.data_types import BANK_CHECKS, DATA_TYPES, HISTORY_CHECKS, Keys
+from chaosctl.analysis.importing.data_types import BANK_CHECKS, DATA_TYPES, HISTORY_CHECKS, KeyForm
 from chaosctl.analysis.importing.formats import ImportedHistory, import_history
 from chaosctl.analysis.importing.inference import HistoryOptions, PreparedHistory, readings_of
 from chaosctl.analysis.importing.initial_values import first_shown_value
@@ -212,7 +212,7 @@ def _initial_hints(
 
 def _initial_candidates(history: PreparedHistory) -> list[str]:
     """Return values for --initial, as JSON. One value for all keys comes first, because it is shorter."""
-    if history.model is None or DATA_TYPES[history.data_type].keys is not Keys.IN_PAIRS:
+    if history.model is None or DATA_TYPES[history.data_type].keys is not KeyForm.IN_PAIRS:
         return []
     if not history.is_keyed:
         value = first_shown_value(history.recording, history.model)

@@ -46,7 +46,7 @@ OTHER_NAMES: dict[str, Verb] = {"broadcast": "add", "increment": "add"}
 """The operations that other tools do not name after their verb."""
 
 
-class Keys(Enum):
+class KeyForm(Enum):
     """How the values of a data type name their object, if there are several objects."""
 
     NONE = auto()
@@ -71,7 +71,7 @@ class DataType:
     """A weaker check to add if the default does not pass: the system may promise less, or the search may give up."""
     model: type[Model] | None = None
     """How one object behaves if operations come one at a time."""
-    keys: Keys = Keys.NONE
+    keys: KeyForm = KeyForm.NONE
     fits: CallsPredicate | None = None
     """Whether the values of the calls have the right shape. By default, the model decides."""
     is_likely: CallsPredicate = lambda _calls: True
@@ -122,7 +122,7 @@ def _object_type(
         default_checks=("linearizable",),
         fallback_check=fallback_check,
         model=model,
-        keys=Keys.IN_PAIRS,
+        keys=KeyForm.IN_PAIRS,
         # An object may start with any value that a read can return. The keys of a multi-register hold anything.
         accepts_initial=lambda value: model is MultiRegister or model().accepts("read", value),
     )
@@ -132,7 +132,7 @@ def _lock_type(model: type[Model], is_likely: CallsPredicate) -> DataType:
     """Return the type of a lock with owners. Any values fit it, because `with_owners` rewrites them."""
     return replace(
         _object_type("lock", model),
-        keys=Keys.NONE,
+        keys=KeyForm.NONE,
         fits=lambda _calls: True,
         is_likely=is_likely,
         prepare=shapes.with_owners,
@@ -159,9 +159,9 @@ DATA_TYPES = {
     "reentrant-mutex": _lock_type(ReentrantMutex, is_likely=lambda _calls: False),
     "register": _object_type("register", Register, *SESSION_CHECKS),
     "cas-register": _object_type("register", Register, *SESSION_CHECKS),
-    "multi-register": replace(_object_type("rw-register", MultiRegister), keys=Keys.NONE),
+    "multi-register": replace(_object_type("rw-register", MultiRegister), keys=KeyForm.NONE),
     "kv": _object_type("none", KeyValue, *SESSION_CHECKS),
-    "mutex": replace(_object_type("lock", Mutex), keys=Keys.LOCK_NAMES),
+    "mutex": replace(_object_type("lock", Mutex), keys=KeyForm.LOCK_NAMES),
     "queue": replace(
         _object_type("queue", MODELS["queue"], *QUEUE_CHECKS), default_checks=("linearizable", "total-queue")
     ),

@@ -16,7 +16,7 @@ from chaosctl.analysis.checks.evidence import value_text
 from chaosctl.analysis.checks.linearizability.models import Model, MultiRegister
 from chaosctl.analysis.facts.data.micro_ops import READS
 from chaosctl.analysis.importing import keys
-from chaosctl.analysis.importing.data_types import DATA_TYPES, Keys, choose_data_type
+from chaosctl.analysis.importing.data_types import DATA_TYPES, KeyForm, choose_data_type
 from chaosctl.analysis.importing.formats import ImportedHistory
 from chaosctl.analysis.importing.initial_values import unwritten_values, with_initial_values
 from chaosctl.analysis.importing.shapes import with_writes_as_adds, writes_add_to_set
@@ -79,14 +79,14 @@ def _key_choices(calls: list[Call], imported: ImportedHistory, options: HistoryO
     if options.keyed is not None:
         return (options.keyed,)
     match _possible_keys(calls, options):
-        case Keys.IN_PAIRS:
+        case KeyForm.IN_PAIRS:
             return keys.pair_readings(calls, has_key_field=imported.has_key_field)
-        case Keys.LOCK_NAMES:
+        case KeyForm.LOCK_NAMES:
             return keys.lock_readings(calls)
     return keys.WITHOUT_KEYS
 
 
-def _possible_keys(calls: list[Call], options: HistoryOptions) -> Keys:
+def _possible_keys(calls: list[Call], options: HistoryOptions) -> KeyForm:
     """Return how the values would name keys, if they did. The names of the operations are enough to tell."""
     if options.data_type:
         return DATA_TYPES[options.data_type].keys
@@ -94,14 +94,14 @@ def _possible_keys(calls: list[Call], options: HistoryOptions) -> Keys:
     for data_type in DATA_TYPES.values():
         if operations <= data_type.operations and data_type.is_likely(calls):
             return data_type.keys
-    return Keys.NONE
+    return KeyForm.NONE
 
 
 def _read_as(path: Path, imported: ImportedHistory, options: HistoryOptions, *, has_keys: bool) -> PreparedHistory:
     """Return one reading of the history. Raises BadInput if the rows or the options contradict it."""
     recording = imported.recording
     notes = list(imported.notes)
-    if has_keys and _possible_keys(calls_of(recording), options) is Keys.IN_PAIRS:
+    if has_keys and _possible_keys(calls_of(recording), options) is KeyForm.IN_PAIRS:
         recording = keys.with_keys_in_requests(path, recording)
     if options.data_type in (None, "set") and writes_add_to_set(calls_of(recording), has_keys=has_keys):
         recording = with_writes_as_adds(recording)
@@ -110,11 +110,11 @@ def _read_as(path: Path, imported: ImportedHistory, options: HistoryOptions, *, 
     calls = calls_of(recording)
     name = choose_data_type(path, calls, options.data_type, options.checks, has_keys=has_keys)
     data_type = DATA_TYPES[name]
-    if data_type.keys is Keys.NONE:
+    if data_type.keys is KeyForm.NONE:
         if options.keyed:
             raise BadInput(f"--keyed: the values of model {name} cannot be [key, value].")
         has_keys = False
-    is_keyed = has_keys and data_type.keys is Keys.IN_PAIRS
+    is_keyed = has_keys and data_type.keys is KeyForm.IN_PAIRS
     model = data_type.new_model(has_keys=has_keys)
     assumptions = [] if options.data_type else [f"the model is {name} (change with --model)"]
     if options.keyed is None:
@@ -139,14 +139,14 @@ def _read_as(path: Path, imported: ImportedHistory, options: HistoryOptions, *, 
     return PreparedHistory(recording, name, model, is_keyed, notes, assumptions)
 
 
-def _key_assumptions(calls: list[Call], form: Keys, *, has_keys: bool) -> list[str]:
+def _key_assumptions(calls: list[Call], form: KeyForm, *, has_keys: bool) -> list[str]:
     """Describe the guess about keys, if the values leave room for another."""
-    if form is Keys.LOCK_NAMES:
+    if form is KeyForm.LOCK_NAMES:
         if has_keys:
             return ["each value names a lock (change with --no-keyed)"]
         if any(call.invoked.value is not None for call in calls):
             return ["there is one lock (change with --keyed)"]
-    if form is Keys.IN_PAIRS:
+    if form is KeyForm.IN_PAIRS:
         if has_keys:
             return ["each value is [key, value] (change with --no-keyed)"]
         if any(call.outcome == "ok" for call in calls) and all(map(keys.has_key, calls)):

@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 from chaosctl.analysis.checks.evidence import value_text
-from chaosctl.analysis.checks.linearizability.models import Counter, KeyValue, Log, Model, Queue, Register, Set
+from chaosctl.analysis.checks.linearizability.models import Counter, KeyValue, Model, Queue, Register
 from chaosctl.analysis.facts.data.micro_ops import MICRO_OP_LENGTH, READS
 from chaosctl.analysis.facts.data.values import hashable
 from chaosctl.analysis.importing.data_types import DATA_TYPES
@@ -122,18 +122,22 @@ def first_shown_value(recording: Recording, model: Model) -> Any:
     """
     calls = calls_of(recording)
     updates = [call for call in calls if call.verb not in QUERIES and call.outcome != "fail"]
-    results = [call.result for call in calls if call.verb in QUERIES and call.result is not None]
-    added = {hashable(call.invoked.value) for call in updates if call.verb != "remove"}
-    value: Any = None
     if isinstance(model, Register | KeyValue | Counter):
         value = _value_before_updates(calls, updates)
-    elif isinstance(model, Set | Log) and results:
-        value = [element for element in results[0] if hashable(element) not in added]
-    elif isinstance(model, Queue):
-        value = list(takewhile(lambda element: hashable(element) not in added, results))
-
+    else:
+        value = _elements_never_added(calls, updates, model)
     is_default = value == recording.info.initial or model.starting_with(value).initial == model.initial
     return None if is_default else value
+
+
+def _elements_never_added(calls: list[Call], updates: list[Call], model: Model) -> list[Any]:
+    """Return the elements that no client added, of the first read of a set or a log, or from the front of a queue."""
+    results = [call.result for call in calls if call.verb in QUERIES and call.result is not None]
+    added = {hashable(call.invoked.value) for call in updates if call.verb != "remove"}
+    if isinstance(model, Queue):
+        return list(takewhile(lambda element: hashable(element) not in added, results))
+    first_read = results[0] if results else []
+    return [element for element in first_read if hashable(element) not in added]
 
 
 def _value_before_updates(calls: list[Call], updates: list[Call]) -> Any:
@@ -155,8 +159,7 @@ def _value_before_updates(calls: list[Call], updates: list[Call]) -> Any:
 
 
 def _may_lead_to(update: Call, value: object) -> bool:
-    if update.verb in ("write", "put"):
-        return hashable(update.invoked.value) == hashable(value)
-    if update.verb == "cas":
-        return hashable(update.invoked.value[1]) == hashable(value)
-    return True  # The result of an add or an append depends on what was there.
+    if update.verb not in ("write", "put", "cas"):
+        return True  # The result of an add or an append depends on what was there.
+    written = update.invoked.value[1] if update.verb == "cas" else update.invoked.value
+    return bool(hashable(written) == hashable(value))
