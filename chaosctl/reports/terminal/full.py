@@ -185,7 +185,7 @@ def _fault_commands(run: StoredRun) -> Section:
 
 def _commands(run: StoredRun, screen: Screen, *, show_all: bool) -> list[NextCommand]:
     """Return the commands of the screen, in which the other views of the run replace this report."""
-    commands = [command for command in screen.commands if not command.text.startswith("chaosctl report")]
+    commands = [command for command in screen.commands if command.label != "More"]
     if not show_all:
         commands.append(NextCommand("More", f"chaosctl report --all {run_argument(run)}"))
     return [*commands, NextCommand("Page", f"chaosctl report --html {run_argument(run)}")]
