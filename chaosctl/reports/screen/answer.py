@@ -58,7 +58,10 @@ from chaosctl.reports.screen.values import NOT_MEASURED, measured_text
 from chaosctl.reports.timeline.facts import leader_role_at
 from chaosctl.reports.wording.fault_text import past_fault_clause
 from chaosctl.reports.wording.formatting import join_nonempty
-from chaosctl.reports.wording.threshold_text import missed_limit_text, scope_text, threshold_text
+from chaosctl.reports.wording.threshold_text import (
+    missed_threshold_clause,
+    threshold_text,
+)
 from chaosctl.support.text import as_clause, printable
 
 ELECTION_DATA_TYPES = ("leadership", "none")
@@ -366,11 +369,5 @@ def _clauses_of_missed_limit(run: StoredRun, missed: ThresholdResult) -> list[st
 
 
 def _missed_threshold_clause(run: StoredRun, threshold: ThresholdResult) -> str:
-    quantity = join_nonempty(" ", threshold.metric, scope_text(threshold))
-    unit = unit_of(run, threshold.metric)
-    if unit not in ("", "s", "ms", "share", "1/s"):  # Any other unit names what is counted.
-        quantity = f"number of {quantity}"
-    elif unit == "share" and threshold.metric != "availability":
-        quantity = f"percentage of {quantity}"
     value = measured_text(run, threshold.metric, threshold) or NOT_MEASURED
-    return f"the {quantity} was {value}, against a limit of {missed_limit_text(threshold, unit)}"
+    return missed_threshold_clause(threshold, unit_of(run, threshold.metric), value)
