@@ -23,7 +23,7 @@ from chaosctl.cli.entries import (
 from chaosctl.cli.output import terminal_width
 from chaosctl.experiment.values import toml_assignments, toml_text
 from chaosctl.reports.wording.formatting import first_paragraph
-from chaosctl.search.crash_table import CrashRow, CrashTable
+from chaosctl.search.crash_rows import CrashRow, CrashTable
 from chaosctl.support.text import wrap_words
 
 MAX_COLUMNS = 120

@@ -11,7 +11,7 @@ them. The overview needs neither, which keeps it fast.
 
 from collections.abc import Collection
 from enum import StrEnum
-from typing import TYPE_CHECKING, Annotated, NamedTuple
+from typing import Annotated, NamedTuple
 
 import typer
 
@@ -22,13 +22,11 @@ from chaosctl.cli.topics import TOPICS, Topic, experiments_for_term, stems_of, s
 from chaosctl.experiment import library
 from chaosctl.experiment.suggestions import similar_name, unknown_name_text
 from chaosctl.faults import FAULTS
-from chaosctl.patterns import PATTERNS, load_pattern
+from chaosctl.patterns import PATTERNS
 from chaosctl.runner.workloads import WORKLOADS
 from chaosctl.services.servers import SYSTEMS
+from chaosctl.support import garbage_collector
 from chaosctl.support.errors import BadInput
-
-if TYPE_CHECKING:
-    from chaosctl.cli.entries import Entry
 
 
 class Kind(StrEnum):
@@ -70,6 +68,7 @@ OVERVIEW = {
 }
 
 
+@garbage_collector.paused()  # Most of the work is imports, which make almost no garbage.
 def list_(
     kind: Annotated[str | None, typer.Argument()] = None,
     name: Annotated[list[str] | None, typer.Argument()] = None,
@@ -98,7 +97,7 @@ def list_(
 
     if kind not in list(Kind):
         phrase = " ".join([kind, *(name or ())])
-        found = _search(phrase, {section.value: catalogue_entries(section) for section in SEARCHED_KINDS})
+        found = {section: catalogue_entries(section, names) for section, names in _search(phrase).items()}
         sections = "\n\n".join(f"{section}:\n{entry_lines(entries)}" for section, entries in found.items())
         text = "\n".join([sections, *_recommendations(phrase)])
     else:
@@ -111,20 +110,20 @@ def list_(
         print_text(text)
 
 
-def _search(phrase: str, catalogue: dict[str, list["Entry"]]) -> dict[str, list["Entry"]]:
-    """Return by kind the entries for a term, and those that have all its words in any form. Raises BadInput if none."""
+def _search(phrase: str) -> dict[str, list[str]]:
+    """Return by kind the names for a term, and those that have all its words in any form. Raises BadInput if none."""
+    from chaosctl.cli.entries import searched_texts  # noqa: PLC0415 - slow, and not needed for the overview.
+
     kinds = [kind.value for kind in Kind]
     if f"{phrase}s" in kinds:  # Many descriptions have the word "fault", but the user wants the list of faults.
         raise BadInput(unknown_name_text("kind", phrase, kinds))
     named = experiments_for_term(phrase)
     stems = stems_of(phrase) if phrase.isascii() or not named else set()  # Such as "base" of "BASE理论".
-    found: dict[str, list[Entry]] = {}
-    for kind, entries in catalogue.items():
-        for entry in entries:
-            roles = load_pattern(entry.name).roles if kind == Kind.PATTERNS else ()
-            text = " ".join([entry.text, *roles])
-            if entry.name in named or (stems and stems <= stems_that_find(entry.name, text)):
-                found.setdefault(kind, []).append(entry)
+    found: dict[str, list[str]] = {}
+    for kind in SEARCHED_KINDS:
+        for name, text in searched_texts(kind).items():
+            if name in named or (stems and stems <= stems_that_find(name, text)):
+                found.setdefault(kind.value, []).append(name)
     if not found:
         terms = [topic.term for topic in TOPICS]
         closest = similar_name(phrase, [*kinds, *terms, *PATTERNS, *SYSTEMS, *FAULTS, *CHECKS])

@@ -4,6 +4,7 @@
 """
 
 import re
+from functools import cache
 from typing import NamedTuple
 
 from chaosctl.experiment.library import built_in_names
@@ -132,13 +133,21 @@ ENDING = re.compile(
 """Matches the suffix of an English word. Without it, "idempotency" and "idempotent" both become "idempot"."""
 
 
+DOUBLED_LAST_LETTER = re.compile(r"(?<=([a-z]))\1$")
+"""Matches the second of two equal letters at the end of a stem: "dropped" gives "dropp", and then "drop"."""
+
+
 def stems_of(text: str) -> set[str]:
     """Return the stems of the English words in a text, which are the words without their suffixes.
 
     A search compares whole stems, so "CAP" does not find "capacity".
     """
-    stems = (ENDING.sub("", word) for word in re.findall(r"[a-z0-9]+", text.casefold()))
-    return {re.sub(r"([a-z])\1$", r"\1", stem) for stem in stems}  # "dropped" gives "dropp", and then "drop".
+    return {_stem(word) for word in re.findall(r"[a-z0-9]+", text.casefold())}
+
+
+@cache  # The descriptions repeat most of their words.
+def _stem(word: str) -> str:
+    return DOUBLED_LAST_LETTER.sub("", ENDING.sub("", word))
 
 
 def stems_that_find(name: str, description: str) -> set[str]:

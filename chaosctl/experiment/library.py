@@ -81,8 +81,7 @@ def is_review(name: str) -> bool:
 
 def built_in_names() -> list[str]:
     """Return the names of all built-in experiments and design reviews, `folder/stem`, sorted."""
-    root = experiments_folder()
-    return sorted(path.relative_to(root).with_suffix("").as_posix() for path in root.glob("*/*.toml"))
+    return sorted(f"{path.parent.name}/{path.stem}" for path in experiments_folder().glob("*/*.toml"))
 
 
 def built_in_name(file: Path) -> str | None:

@@ -21,36 +21,12 @@ from chaosctl.recording.recording import Recording
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.plan import make_plan
 from chaosctl.runner.search_runs import record_in_memory
+from chaosctl.search.crash_rows import CrashRow, CrashTable
 
 SEED = 1
 DURATION = "4s"
 
 CLIENT_WORDS = {"ok": "success", "fail": "failure", "info": "no response"}
-
-
-class CrashRow(msgspec.Struct):
-    """A `CrashStep`, and what happened when its `node` crashed there."""
-
-    actor: str
-    node: str
-    after: str
-    before: str
-    when: dict[str, str | int]
-    client: str
-    outcome: str
-    blocked: str
-    """What running nodes had to hold until the restart, or ""."""
-    while_down: list[str]
-    after_restart: list[str]
-
-
-class CrashTable(msgspec.Struct):
-    """The rows of all steps in order, and the settings that reproduce them."""
-
-    introduction: str
-    script: list[dict[str, Any]]
-    restart_after: str
-    rows: list[CrashRow]
 
 
 def crash_table(pattern_name: str, walkthrough: Walkthrough) -> CrashTable:
