@@ -15,8 +15,8 @@ from benchmarks.simulating import simulate
 from chaosctl.experiment.load import load
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.plan import make_plan
+from chaosctl.runner.real_time import run_on_processes
 from chaosctl.runner.result import RunResult
-from chaosctl.runner.run import run_on_processes
 from chaosctl.services.servers.system import load_system
 
 EXPERIMENT = """

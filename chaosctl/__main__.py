@@ -8,7 +8,7 @@ from chaosctl.support import garbage_collector
 
 def main() -> None:
     """Run the command line, and end the process with its exit code."""
-    garbage_collector.set_threshold(garbage_collector.THRESHOLD)  # Imports create many objects and little garbage.
+    garbage_collector.begin_start_up()  # It ends when the module of the command has been imported.
     try:
         from chaosctl import cli  # noqa: PLC0415 - a node process imports chaosctl without Typer and Rich
 

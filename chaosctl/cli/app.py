@@ -12,6 +12,7 @@ from typer.core import TyperCommand, TyperGroup
 from typer.main import get_command
 
 from chaosctl import __version__
+from chaosctl.support import garbage_collector
 from chaosctl.support.error_messages import converting_errors
 from chaosctl.support.registry import load
 
@@ -82,6 +83,7 @@ class LazyCommandGroup(TyperGroup):
             return None
         entry = COMMANDS[cmd_name]
         function = load(f"chaosctl.cli.{entry.function}")
+        garbage_collector.end_start_up()
         # We convert errors before Typer sees them. It would exit with 1 on EPIPE or EOF, but 1 means a regression.
         with_error_messages = converting_errors(let_through=(typer.Exit, typer.Abort))
 

@@ -45,7 +45,7 @@ from chaosctl.reports.screen.blocks import Screen
 from chaosctl.reports.screen.layout import headline_text, print_screen, screen_lines, screen_text
 from chaosctl.reports.searches.compare_screen import DETAILS_FILE, compare_screen, details_table
 from chaosctl.reports.searches.review_screen import review_screen
-from chaosctl.reports.terminal.full import standard_console
+from chaosctl.reports.terminal.console import standard_console
 from chaosctl.reports.wording.formatting import first_paragraph
 from chaosctl.reports.wording.symbols import UNICODE
 from chaosctl.runner.catalogue import catalogue

@@ -8,7 +8,7 @@ import typer
 from chaosctl.cli.options import ExperimentName, Overrides
 from chaosctl.cli.output import print_json, print_notice, print_text, terminal_width
 from chaosctl.cli.progress import interruptible, showing_progress
-from chaosctl.cli.running import show_run
+from chaosctl.cli.watching import show_run
 from chaosctl.experiment.library import find_experiment
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.planning import load_plan

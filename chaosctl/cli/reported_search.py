@@ -24,7 +24,7 @@ from chaosctl.reports.searches.compare_screen import compare_screen
 from chaosctl.reports.searches.finished_search import FinishedSearch
 from chaosctl.reports.searches.review_screen import review_screen
 from chaosctl.reports.searches.saved_searches import COMPARISON_FILES
-from chaosctl.reports.terminal.full import standard_console
+from chaosctl.reports.terminal.console import standard_console
 from chaosctl.search.review.document import REVIEW_FILE, ReviewDocument
 
 

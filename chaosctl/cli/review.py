@@ -12,7 +12,7 @@ from chaosctl.reports.ci import markdown, tidy_csv
 from chaosctl.reports.screen.blocks import Screen
 from chaosctl.reports.screen.layout import headline_text, print_screen, screen_lines
 from chaosctl.reports.searches.review_screen import review_screen
-from chaosctl.reports.terminal.full import standard_console
+from chaosctl.reports.terminal.console import standard_console
 from chaosctl.reports.wording.symbols import UNICODE
 from chaosctl.search.review import create_folder, record_runs, run_review
 from chaosctl.search.review.document import REVIEW_FILE, ReviewDocument

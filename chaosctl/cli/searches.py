@@ -15,6 +15,7 @@ from chaosctl.reports.screen.layout import COLUMNS, print_screen
 from chaosctl.reports.searches.finished_search import FinishedSearch, newest_run_name
 from chaosctl.reports.sequence.of_run import trace_of
 from chaosctl.reports.terminal import full, parts
+from chaosctl.reports.terminal.console import standard_console
 from chaosctl.support.text import safe_name
 
 
@@ -52,7 +53,7 @@ def show_search(
 
 def print_finding(screen: Screen, run: StoredRun | None) -> None:
     """Print a screen that may tell a run. The trace of a shrunk run follows it, because it shows what the bug is."""
-    console = full.standard_console()
+    console = standard_console()
     if run and (trace := trace_of(run)):
         print_screen(replace(screen, strip=None, steps=()), console)
         console.print(Group("", parts.trace_block(trace, stdout_symbols(), max(COLUMNS, console.width))), crop=False)
@@ -72,6 +73,6 @@ def print_search_report(search: FinishedSearch, *, as_markdown: bool, show_all: 
 
         print_data(screen_markdown(screen))
     elif run := search.told_run():
-        full.render(run, screen, full.standard_console(), show_all=show_all)
+        full.render(run, screen, standard_console(), show_all=show_all)
     else:
-        print_screen(screen, full.standard_console(), is_whole=True)
+        print_screen(screen, standard_console(), is_whole=True)

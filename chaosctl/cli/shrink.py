@@ -21,7 +21,7 @@ from chaosctl.recording.files.run_lookup import find_runs
 from chaosctl.recording.files.stored_run import StoredRun, read_run
 from chaosctl.reports.screen.layout import print_screen
 from chaosctl.reports.searches.shrink_screen import shrink_screen
-from chaosctl.reports.terminal.full import standard_console
+from chaosctl.reports.terminal.console import standard_console
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.subjects import subject_of
 from chaosctl.search.recorded import recorded_experiment

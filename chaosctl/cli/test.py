@@ -23,7 +23,7 @@ from chaosctl.recording.files.origin import Origin
 from chaosctl.recording.files.stored_run import read_run
 from chaosctl.reports.screen.layout import print_screen
 from chaosctl.reports.screen.of_run import screen_of
-from chaosctl.reports.terminal.full import standard_console
+from chaosctl.reports.terminal.console import standard_console
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.planning import plan_of

@@ -33,8 +33,8 @@ from chaosctl.faults.row import decode_fault
 from chaosctl.faults.schedule import Schedule
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.planning import plan_of
+from chaosctl.runner.real_time import run_on_processes
 from chaosctl.runner.result import Failed
-from chaosctl.runner.run import run_on_processes
 from chaosctl.runner.subjects.deployment import Deployment
 from chaosctl.support import progress
 from chaosctl.support.error_messages import converting_errors

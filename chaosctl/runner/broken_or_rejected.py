@@ -14,8 +14,8 @@ from chaosctl.recording.calls import permanently_rejected
 from chaosctl.recording.event_types.runner import NotRecovered
 from chaosctl.recording.events import events_of
 from chaosctl.runner.plan import Plan, make_plan
+from chaosctl.runner.real_time import Watcher, run_on_processes
 from chaosctl.runner.result import RunResult
-from chaosctl.runner.run import Watcher, run_on_processes
 from chaosctl.runner.workloads.workload import SCENARIO
 from chaosctl.support.errors import RunError
 from chaosctl.support.units import NS_PER_S

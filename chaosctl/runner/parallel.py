@@ -31,12 +31,6 @@ _plans: Sequence[Plan]
 _stop: Event
 
 
-def can_simulate_in_parallel(plans: Sequence[Plan]) -> bool:
-    """Return whether there are several plans and cores. Runs of one name take turns, because the last is `latest`."""
-    names = {plan.experiment.name for plan in plans}
-    return len(names) == len(plans) > 1 and core_count() > 1 and hasattr(os, "fork")
-
-
 @contextmanager
 def parallel_simulations(plans: Sequence[Plan], results: Path) -> Iterator[list[Callable[[], SavedRun]]]:
     """Start the simulations in their order, and yield for each a function that waits for it, or raises its error.

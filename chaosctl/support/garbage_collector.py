@@ -15,6 +15,19 @@ SEARCH_THRESHOLD = 100_000
 """The same in a search, which also collects between its short runs. A long run would keep too much garbage."""
 
 
+def begin_start_up() -> None:
+    """Do not collect until `end_start_up`, because imports create many objects and almost no garbage."""
+    gc.disable()
+    set_threshold(THRESHOLD)
+
+
+def end_start_up() -> None:
+    """Collect again, but never visit what has been imported so far. Does nothing without `begin_start_up`."""
+    if not gc.isenabled():
+        gc.freeze()
+        gc.enable()
+
+
 def set_threshold(allocations: int) -> None:
     """Collect after this many allocations from now on."""
     gc.set_threshold(allocations, *gc.get_threshold()[1:])

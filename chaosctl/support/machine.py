@@ -11,8 +11,6 @@ import time
 from contextlib import suppress
 from pathlib import Path
 
-import psutil
-
 CGROUP = Path("/sys/fs/cgroup")
 
 FSYNC_PROBES = 9
@@ -29,6 +27,8 @@ def core_count() -> int:
 
 def available_bytes() -> int:
     """Return the free memory of the machine, or of our container if that has less."""
+    import psutil  # noqa: PLC0415 - slow to import, and most callers only count cores.
+
     available: int = psutil.virtual_memory().available
     version_2 = _words("memory.max", "memory.current", "memory.stat")
     match version_2 or _words("memory/memory.limit_in_bytes", "memory/memory.usage_in_bytes", "memory/memory.stat"):

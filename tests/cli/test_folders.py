@@ -53,7 +53,7 @@ def test_a_folder_without_experiments_is_an_error_also_in_junit():
 def test_simulations_run_side_by_side_and_ctrl_c_keeps_what_they_have_recorded():
     endless = 'duration = "1h"\nsystem.pattern = "raft"'
     write({"chaos/a.toml": endless, "chaos/b.toml": endless, "chaos/c.toml": endless})
-    on_two_cores = "from chaosctl.runner import parallel; parallel.core_count = lambda: 2"
+    on_two_cores = "from chaosctl.support import machine; machine.core_count = lambda: 2"
     program = f"{on_two_cores}; from chaosctl.__main__ import main; main()"
     with subprocess.Popen([sys.executable, "-c", program, "run", "--simulate", "chaos"]) as command:
         try:

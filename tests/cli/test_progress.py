@@ -11,7 +11,7 @@ from contextlib import suppress
 import pytest
 from typer.testing import CliRunner
 
-from chaosctl.cli import progress, running
+from chaosctl.cli import progress, watching
 from chaosctl.cli.app import app
 from tests.services.deployment.followers import write_followers
 
@@ -47,7 +47,7 @@ def test_a_short_run_reports_no_steps(tmp_path, monkeypatch):
 @pytest.mark.conformance
 @pytest.mark.processes
 def test_a_log_gets_each_step_and_each_long_wait_unless_it_is_quiet(tmp_path, monkeypatch):
-    monkeypatch.setattr(running, "LONG_WAIT_S", 0.1)
+    monkeypatch.setattr(watching, "LONG_WAIT_S", 0.1)
     result = CliRunner().invoke(app, ["run", str(write_followers(tmp_path, "forgets")), "--json", "--all"])
     assert result.stderr.splitlines().count("named: step 1 of 1, crash") == 1
     assert "named: step 1 of 1, crash: waiting for n3 to report the leader, " in result.stderr

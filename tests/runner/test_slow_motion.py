@@ -16,7 +16,7 @@ from chaosctl.runner import slow_motion
 from chaosctl.runner.journaling.lateness import Lateness
 from chaosctl.runner.plan import MAX_SCRIPT_STALL_S
 from chaosctl.runner.planning import load_plans
-from chaosctl.runner.run import run_on_processes
+from chaosctl.runner.real_time import run_on_processes
 from chaosctl.runner.runtimes import cpu_probe, machine_lag
 from chaosctl.runner.runtimes.machine_lag import CpuStall, MachineDelay
 from chaosctl.support.units import NS_PER_MS

@@ -59,9 +59,9 @@ def test_a_truncated_recording_diverges_at_its_end(run_folder):
 @pytest.mark.thorough
 def test_version_change_is_reported(run_folder):
     change_line(run_folder / MESSAGES_FILE, 7, "id", "99")
-    change_run_json(run_folder, versions={"source": "0123", "trio": "0.1"}, complete=False)
+    change_run_json(run_folder, versions={"source": "0123"}, complete=False)
     reasons = replay(run_folder).reasons
-    assert [reason.partition(":")[0] for reason in reasons[:-1]] == ["chaosctl", "source", "python", "trio"]
+    assert [reason.partition(":")[0] for reason in reasons[:-1]] == ["chaosctl", "source", "python"]
     assert reasons[-1] == "the recorded run did not finish"
 
 

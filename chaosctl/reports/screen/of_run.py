@@ -7,13 +7,12 @@ from chaosctl.recording.files.verdict_document import Verdict
 from chaosctl.reports.details.anomalies import failed_checks
 from chaosctl.reports.screen.answer import answer_of, has_tested_nothing
 from chaosctl.reports.screen.baseline import with_baseline
-from chaosctl.reports.screen.blocks import Alert, Headline, Screen
+from chaosctl.reports.screen.blocks import Alert, Headline, Screen, StepLine
 from chaosctl.reports.screen.commands import commands_of
 from chaosctl.reports.screen.gate import gate_of
 from chaosctl.reports.screen.notes import notes_of
 from chaosctl.reports.screen.origin import origin_clauses
 from chaosctl.reports.screen.stage_table import stage_table_of
-from chaosctl.reports.screen.steps import steps_of
 from chaosctl.reports.screen.strip import strip_of
 from chaosctl.reports.screen.table import table_of
 from chaosctl.support.errors import ExitCode
@@ -39,10 +38,18 @@ def _build_screen(run: StoredRun) -> Screen:
         gate=gate_of(run),
         strip=strip_of(run) if has_phases else None,
         table=table_of(run) if has_phases and not failed_checks(run) else stage_table,
-        steps=steps_of(run),
+        steps=_steps_to_failure(run),
         notes=notes_of(run),
         commands=commands_of(run),
     )
+
+
+def _steps_to_failure(run: StoredRun) -> list[StepLine]:
+    if not failed_checks(run):
+        return []
+    from chaosctl.reports.screen.steps import steps_of  # noqa: PLC0415 - a run that passes needs no diagram.
+
+    return steps_of(run)
 
 
 def has_numbers(run: StoredRun) -> bool:

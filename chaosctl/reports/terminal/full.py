@@ -12,7 +12,6 @@ After a failed check, the report tells only that incident, and leaves the rest t
 words, and this one only lays them out. Widths are in characters.
 """
 
-import sys
 from collections.abc import Iterator
 from dataclasses import replace
 
@@ -35,18 +34,12 @@ from chaosctl.reports.timeline.by_fault import fault_timeline_of
 from chaosctl.reports.timeline.facts import MAX_FACTS, facts_of, first_facts
 from chaosctl.reports.wording.commands import run_argument, transcript_command
 from chaosctl.reports.wording.formatting import join_nonempty, time_text
-from chaosctl.reports.wording.symbols import Symbols, fall_back_to_ascii, symbols_for
+from chaosctl.reports.wording.symbols import Symbols, symbols_for
 from chaosctl.support.text import plural, printable
 
 MAX_LOG_LINES = 300
 
 Section = list[RenderableType]
-
-
-def standard_console() -> Console:
-    """Return a console on stdout that replaces the characters which its encoding lacks."""
-    fall_back_to_ascii(sys.stdout)
-    return Console(highlight=False, emoji=False)
 
 
 def render(run: StoredRun, screen: Screen, console: Console, *, show_all: bool = False) -> None:

@@ -16,9 +16,9 @@ from typing import IO, Literal
 
 import msgspec
 
-from chaosctl.support.masking import expand, mask, mask_bytes
+from chaosctl.runner.cluster.command_job import RETRY_PAUSE_S, CommandJob, CommandReport
+from chaosctl.support.masking import expand, mask_bytes
 from chaosctl.support.process_tree import finish_command
-from chaosctl.support.text import shell_line
 
 MAX_OUTPUT_CHARS = 2_000
 """How much of the end of a command's output is recorded."""
@@ -27,37 +27,6 @@ PIPE_BYTES = 1 << 16
 """What a pipe holds on Linux. We keep that much output, so that a secret is still whole when we mask it."""
 
 POLL_S = 0.005
-
-RETRY_PAUSE_S = 0.5
-"""The pause after an end command has failed."""
-
-
-class CommandJob(msgspec.Struct):
-    """The commands of a fault for one target."""
-
-    node: str | None
-    start: list[str]
-    end: list[str]
-    timeout_s: float
-    """For each run of a command."""
-    retry_s: float
-    """For how long `end` is tried again, from its first failure."""
-
-    def describe_left_in_force(self) -> str:
-        """Return what the user must know if `end` has never succeeded."""
-        affected = self.node or "The system"
-        return f"{affected} may still be affected by a fault. To undo it, run: {shell_line(mask(self.end))}"
-
-
-class CommandReport(msgspec.Struct):
-    """One run of a command. The times are those of `time.monotonic_ns`, which all processes share."""
-
-    step: Literal["start", "end"]
-    launched_ns: int
-    returned_ns: int
-    problem: str = ""
-    output: str = ""
-    is_given_up: bool = False
 
 
 def main() -> None:

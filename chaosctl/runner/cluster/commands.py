@@ -17,7 +17,7 @@ import msgspec
 from chaosctl.faults.control import CommandPair, CommandProgress
 from chaosctl.node.messages import RUNNER
 from chaosctl.recording.event_types.runner import CommandRan
-from chaosctl.runner.cluster._command_process import RETRY_PAUSE_S, CommandJob, CommandReport
+from chaosctl.runner.cluster.command_job import RETRY_PAUSE_S, CommandJob, CommandReport
 from chaosctl.runner.journaling.clock import POLL_NS, RunClock
 from chaosctl.runner.journaling.journal import Journal
 from chaosctl.support import progress

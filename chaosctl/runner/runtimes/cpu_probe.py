@@ -8,7 +8,6 @@ the system under test only 5 ms.
 import math
 import time
 import zlib
-from concurrent.futures import ThreadPoolExecutor
 from typing import Annotated, NamedTuple
 
 import msgspec
@@ -146,6 +145,8 @@ class CpuSpeed(msgspec.Struct, frozen=True):
 
 def measure_speed() -> CpuSpeed:
     """Compress a fixed text on all cores at once, which threads can do because zlib releases the GIL."""
+    from concurrent.futures import ThreadPoolExecutor  # noqa: PLC0415 - simulations load this module, without threads.
+
     text = str([number**3 for number in range(3000)]).encode()
     cores = min(core_count(), MAX_PROBED_CORES)
     start_s = time.monotonic()

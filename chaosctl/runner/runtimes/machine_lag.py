@@ -23,8 +23,6 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from typing import NamedTuple
 
-import trio
-
 from chaosctl.node.messages import RUNNER
 from chaosctl.support.cpu_times import CpuTime, cpu_times
 from chaosctl.support.machine import core_count
@@ -169,12 +167,6 @@ class DelayMonitor:
             longest = self._longest_stall_by_window.get(window)
             if longest is None or delay_ns > longest.length_ns:
                 self._longest_stall_by_window[window] = CpuStall(now_ns - delay_ns, delay_ns)
-
-    async def watch(self) -> None:
-        """Sample the CPU times of the processes once per window, until cancelled."""
-        while True:
-            await trio.sleep(WINDOW_S * self._slowdown)
-            self.sample()
 
     def sample(self) -> None:
         """Record how long each thread has run and waited since the last sample."""

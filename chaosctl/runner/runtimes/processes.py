@@ -35,7 +35,7 @@ from chaosctl.node.messages import RUNNER
 from chaosctl.runner.runtimes.cpu_probe import MANY_NODES
 from chaosctl.runner.runtimes.lines import LineSplitter
 from chaosctl.runner.runtimes.log_writer import LogWriter
-from chaosctl.runner.runtimes.machine_lag import CpuStall, MachineDelay, cpu_wait_ns
+from chaosctl.runner.runtimes.machine_lag import WINDOW_S, CpuStall, MachineDelay, cpu_wait_ns
 from chaosctl.runner.runtimes.pipes import PIPE_BYTES, LineQueue, read_chunks
 from chaosctl.runner.runtimes.runtime import MAX_INBOX_LINES, Launch, OutputProblem, TimerHandle
 from chaosctl.runner.runtimes.stderr_log import StderrExcerpt, read_excerpt
@@ -104,7 +104,7 @@ class Processes:
         self._nursery.start_soon(self._timers.run)
         if self._watches_nodes:
             self._timers.delays.pids_by_name = lambda: self.root_pids() | {RUNNER: os.getpid()}
-            self._nursery.start_soon(self._timers.delays.watch)
+            self._nursery.start_soon(self._sample_cpu_times)
         self._nursery.start_soon(self._channel.write_orders)
         self._nursery.start_soon(self._channel.read_reports, self._on_started, self._on_exited)
         return self
@@ -123,6 +123,12 @@ class Processes:
             if group.exceptions[0] is error:  # The nursery only wrapped the error of the block: let that propagate.
                 return False
             raise group.exceptions[0] from None  # Callers expect a bare RunError, not a group.
+
+    async def _sample_cpu_times(self) -> None:
+        """Sample the CPU times of the processes once per window, until cancelled."""
+        while True:
+            await trio.sleep(WINDOW_S * self.slowdown)
+            self._timers.delays.sample()
 
     # The methods of `Runtime`.
 

@@ -24,8 +24,8 @@ from chaosctl.recording.files.digests import writing
 from chaosctl.recording.files.folder import CONTROLS_FILE, write_json
 from chaosctl.recording.files.verdict_document import ControlRun, Verdict
 from chaosctl.recording.recording import Recording
+from chaosctl.runner.real_time import Watcher, run_on_processes
 from chaosctl.runner.result import RunResult
-from chaosctl.runner.run import Watcher, run_on_processes
 from chaosctl.runner.subjects.deployment import StepShape
 from chaosctl.support.errors import RunError
 

@@ -20,11 +20,10 @@ from chaosctl.recording.files.recorder import Recorder
 from chaosctl.recording.records import Operation
 from chaosctl.runner.cluster.launch import data_directory
 from chaosctl.runner.conductor import Conductor
-from chaosctl.runner.hosting import host_on_processes
 from chaosctl.runner.journaling.run_folder import RunFolder
 from chaosctl.runner.plan import Plan
+from chaosctl.runner.real_time import Watcher, host_on_processes, prepare_processes, watched
 from chaosctl.runner.result import RunStatus, make_recording
-from chaosctl.runner.run import Watcher, prepare_processes, watched
 from chaosctl.services.adapter.transcript import READY, TranscriptLine, read_transcripts, request_transcripts
 from chaosctl.services.servers.system import READ_ONLY_OPERATIONS
 from chaosctl.support.error_messages import converting_errors

@@ -3,7 +3,7 @@
 import pytest
 
 from chaosctl.runner.planning import load_plan
-from chaosctl.runner.run import run_on_processes
+from chaosctl.runner.real_time import run_on_processes
 from chaosctl.support.errors import BadInput
 from tests.services.servers.installed import require
 from tests.services.servers.plans import plan_with

@@ -9,7 +9,7 @@ import pytest
 from chaosctl.applications.oracle.judge import judge_trials
 from chaosctl.applications.plan.trials import default_plan
 from chaosctl.runner.planning import load_plan
-from chaosctl.runner.run import run_on_processes
+from chaosctl.runner.real_time import run_on_processes
 from tests.services.servers.installed import require
 
 pytestmark = [pytest.mark.conformance, pytest.mark.processes]

@@ -48,7 +48,7 @@ VARYING = {
 @pytest.mark.rows(quick={"case": ["failure", "history", "pass", "script", "service", "unknown"]})
 @pytest.mark.parametrize("case", CASES)
 def test_commands_print_their_golden_screens(case, monkeypatch):
-    monkeypatch.setattr("chaosctl.cli.run.can_simulate_in_parallel", lambda _plans: False)  # Workers start slowly.
+    monkeypatch.setattr("chaosctl.cli.run._can_simulate_in_parallel", lambda _plans: False)  # Workers start slowly.
     monkeypatch.setattr("chaosctl.search.seed_job.simulation_pool", lambda *_arguments: InlinePool())
     monkeypatch.setattr("chaosctl.search.baselines.simulated.Pool", lambda *_arguments, **_options: InlinePool())
     monkeypatch.setattr("chaosctl.search.review.simulation_pool", lambda work, *_arguments: InlinePool(work=work))

@@ -8,7 +8,7 @@ import pytest
 from chaosctl.recording.event_types.runner import CommandRan
 from chaosctl.recording.events import events_of
 from chaosctl.runner.cluster._command_process import MAX_OUTPUT_CHARS
-from chaosctl.runner.run import run_on_processes
+from chaosctl.runner.real_time import run_on_processes
 from chaosctl.support.errors import RunError
 from tests.conftest import HANG_TIMEOUT_S, plan_of
 from tests.runner.runtimes.leftovers import wait_for_leftovers

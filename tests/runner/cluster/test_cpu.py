@@ -12,7 +12,7 @@ from chaosctl.experiment.load import load
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.recording.calls import workload_calls
 from chaosctl.runner.catalogue import catalogue
-from chaosctl.runner.run import run_on_processes
+from chaosctl.runner.real_time import run_on_processes
 from chaosctl.support.errors import BadInput
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
 from tests.conftest import plan_of

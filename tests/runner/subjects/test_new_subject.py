@@ -14,7 +14,7 @@ from chaosctl.experiment.validation.scope import Scope
 from chaosctl.runner.catalogue import catalogue as cached_catalogue
 from chaosctl.runner.cluster.launch import NodeProgram
 from chaosctl.runner.plan import make_plan
-from chaosctl.runner.run import run_on_processes
+from chaosctl.runner.real_time import run_on_processes
 from chaosctl.runner.subjects import SUBJECTS, SubjectEntry
 from chaosctl.runner.subjects.deployment import Deployment
 from chaosctl.runner.subjects.subject import Subject
