@@ -46,7 +46,6 @@ from chaosctl.reports.screen.layout import headline_text, print_screen, screen_l
 from chaosctl.reports.searches.compare_screen import DETAILS_FILE, compare_screen, details_table
 from chaosctl.reports.searches.review_screen import review_screen
 from chaosctl.reports.terminal.console import standard_console
-from chaosctl.reports.wording.formatting import first_paragraph
 from chaosctl.reports.wording.symbols import UNICODE
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.subjects import subject_of
@@ -67,7 +66,7 @@ from chaosctl.search.compare.review_rows import load_rows, only_cell
 from chaosctl.search.pool import simulation_pool
 from chaosctl.search.review.document import ReviewDocument
 from chaosctl.support.errors import BadInput, ExitCode, resolve_all
-from chaosctl.support.text import align_table, printable, text_width
+from chaosctl.support.text import align_table, first_paragraph, printable, text_width
 from chaosctl.support.user_code import is_user_file
 
 DEFAULT_SEEDS = {"simulation": 20, "processes": 4}

@@ -22,9 +22,8 @@ from chaosctl.cli.entries import (
 )
 from chaosctl.cli.output import terminal_width
 from chaosctl.experiment.values import toml_assignments, toml_text
-from chaosctl.reports.wording.formatting import first_paragraph
 from chaosctl.search.crash_rows import CrashRow, CrashTable
-from chaosctl.support.text import wrap_words
+from chaosctl.support.text import first_paragraph, wrap_words
 
 MAX_COLUMNS = 120
 INDENT = "  "

@@ -11,7 +11,7 @@ them. The overview needs neither, which keeps it fast.
 
 from collections.abc import Collection
 from enum import StrEnum
-from typing import Annotated, NamedTuple
+from typing import TYPE_CHECKING, Annotated, NamedTuple
 
 import typer
 
@@ -22,11 +22,14 @@ from chaosctl.cli.topics import TOPICS, Topic, experiments_for_term, stems_of, s
 from chaosctl.experiment import library
 from chaosctl.experiment.suggestions import similar_name, unknown_name_text
 from chaosctl.faults import FAULTS
-from chaosctl.patterns import PATTERNS
+from chaosctl.patterns import PATTERNS, load_pattern
 from chaosctl.runner.workloads import WORKLOADS
 from chaosctl.services.servers import SYSTEMS
 from chaosctl.support import garbage_collector
 from chaosctl.support.errors import BadInput
+
+if TYPE_CHECKING:
+    from chaosctl.cli.entries import Entry
 
 
 class Kind(StrEnum):
@@ -88,7 +91,7 @@ def list_(
     if kind is None and not as_json:
         typer.echo("\n".join(_overview()))
         return
-    from chaosctl.cli.entries import catalogue_entries, find_entry  # noqa: PLC0415 - slow, and not needed for the overview.
+    from chaosctl.cli.entries import brief_entries, catalogue_entries, find_entry  # noqa: PLC0415 - slow to import.
     from chaosctl.cli.entry_text import entry_lines, entry_page  # noqa: PLC0415 - as above.
 
     if kind is None:
@@ -97,7 +100,9 @@ def list_(
 
     if kind not in list(Kind):
         phrase = " ".join([kind, *(name or ())])
-        found = {section: catalogue_entries(section, names) for section, names in _search(phrase).items()}
+        found = _search(phrase, {section.value: brief_entries(section) for section in SEARCHED_KINDS})
+        if as_json:
+            found = {section: catalogue_entries(section, [each.name for each in found[section]]) for section in found}
         sections = "\n\n".join(f"{section}:\n{entry_lines(entries)}" for section, entries in found.items())
         text = "\n".join([sections, *_recommendations(phrase)])
     else:
@@ -110,20 +115,20 @@ def list_(
         print_text(text)
 
 
-def _search(phrase: str) -> dict[str, list[str]]:
-    """Return by kind the names for a term, and those that have all its words in any form. Raises BadInput if none."""
-    from chaosctl.cli.entries import searched_texts  # noqa: PLC0415 - slow, and not needed for the overview.
-
+def _search(phrase: str, catalogue: dict[str, list["Entry"]]) -> dict[str, list["Entry"]]:
+    """Return by kind the entries for a term, and those that have all its words in any form. Raises BadInput if none."""
     kinds = [kind.value for kind in Kind]
     if f"{phrase}s" in kinds:  # Many descriptions have the word "fault", but the user wants the list of faults.
         raise BadInput(unknown_name_text("kind", phrase, kinds))
     named = experiments_for_term(phrase)
     stems = stems_of(phrase) if phrase.isascii() or not named else set()  # Such as "base" of "BASE理论".
-    found: dict[str, list[str]] = {}
-    for kind in SEARCHED_KINDS:
-        for name, text in searched_texts(kind).items():
-            if name in named or (stems and stems <= stems_that_find(name, text)):
-                found.setdefault(kind.value, []).append(name)
+    found: dict[str, list[Entry]] = {}
+    for kind, entries in catalogue.items():
+        for entry in entries:
+            roles = load_pattern(entry.name).roles if kind == Kind.PATTERNS else ()
+            text = " ".join([entry.text, *roles])
+            if entry.name in named or (stems and stems <= stems_that_find(entry.name, text)):
+                found.setdefault(kind, []).append(entry)
     if not found:
         terms = [topic.term for topic in TOPICS]
         closest = similar_name(phrase, [*kinds, *terms, *PATTERNS, *SYSTEMS, *FAULTS, *CHECKS])

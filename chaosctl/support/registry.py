@@ -5,12 +5,18 @@ only what it uses. A name that ends in ".py" is a file of the user, which must d
 that is asked for. `user_code.py` reads and imports these files.
 """
 
+import ast
+import io
+import re
+import tokenize
 from collections.abc import Callable, Iterable
 from importlib import import_module
-from inspect import getmembers, iscoroutinefunction
+from inspect import cleandoc, getmembers, iscoroutinefunction
+from itertools import dropwhile, islice
 from typing import Any
 
 from chaosctl.support.errors import BadInput
+from chaosctl.support.source import PACKAGE_FOLDER
 from chaosctl.support.user_code import import_user_file, is_defined_in
 
 
@@ -18,6 +24,22 @@ def load(reference: str) -> Any:
     """Import and return the object behind a reference such as `chaosctl.faults.partition:Partition`."""
     module, _, name = reference.partition(":")
     return getattr(import_module(module), name)
+
+
+def docstring(reference: str) -> str:
+    """Return the docstring of the built-in class behind a reference, or "" if it has none of its own.
+
+    We read it from the source, because `chaosctl list` searches all docstrings, and imports would double its time.
+    """
+    module, _, name = reference.partition(":")
+    source = (PACKAGE_FOLDER.parent / f"{module.replace('.', '/')}.py").read_text(encoding="utf-8")
+    definition = re.search(rf"^class {name}\b", source, re.MULTILINE)
+    assert definition, f"{reference} must name a class that is defined in that module"
+
+    tokens = tokenize.generate_tokens(io.StringIO(source[definition.start() :]).readline)
+    body = dropwhile(lambda token: token.type != tokenize.INDENT, tokens)
+    _indent, first = islice(body, 2)
+    return cleandoc(ast.literal_eval(first.string)) if first.type == tokenize.STRING else ""
 
 
 def load_user_object(file: str, description: str, matches: Callable[[Any], bool]) -> Any:

@@ -41,11 +41,12 @@ def test_a_simulation_that_passes_imports_nothing_for_processes_failures_or_othe
     assert imported_patterns == ["single"]
 
 
-def test_a_search_of_the_catalogue_imports_neither_the_runner_nor_an_extension() -> None:
+def test_a_search_of_the_catalogue_imports_no_runner_check_metric_fault_or_extension() -> None:
     modules = modules_of("list", "clock", "skew")
 
     assert "chaosctl.cli.entries" in modules
     assert modules & FOR_REAL_PROCESSES == set()
     for_runs = {"chaosctl.runner.plan", "chaosctl.experiment.load", "chaosctl.reports.screen", "rich"}
     assert modules & for_runs == set()
+    assert modules & {"chaosctl.analysis.facts", "chaosctl.faults.fault"} == set()
     assert modules & {"chaosctl.applications", "chaosctl.services.servers.system", "chaosctl.play"} == set()

@@ -23,8 +23,8 @@ from chaosctl.recording.files.verdict_document import CheckResult, Evidence
 from chaosctl.reports.details.anomalies import failed_checks
 from chaosctl.reports.sequence.excerpt.scope import calls_by_row
 from chaosctl.reports.wording.commands import transcript_command
-from chaosctl.reports.wording.formatting import first_paragraph, join_nonempty, time_text
-from chaosctl.support.text import printable
+from chaosctl.reports.wording.formatting import join_nonempty, time_text
+from chaosctl.support.text import first_paragraph, printable
 from chaosctl.support.units import NS_PER_MS
 
 MAX_FACTS = 7

@@ -34,13 +34,12 @@ from chaosctl.reports.screen.values import NOT_MEASURED, PHASE_HEADINGS, exclude
 from chaosctl.reports.wording.formatting import (
     CLOSED_LOOP_NOTE,
     OF_CLIENT_TIME,
-    first_paragraph,
     join_nonempty,
     slice_label,
     time_text,
 )
 from chaosctl.reports.wording.threshold_text import threshold_text
-from chaosctl.support.text import printable
+from chaosctl.support.text import first_paragraph, printable
 
 
 class ResultLine(msgspec.Struct, frozen=True):

@@ -75,11 +75,6 @@ def glue_units(text: str) -> str:
     return re.sub(r"(?<=\d) (?=(s|ms|min|h)\b|%)|(?<=[<≥]) (?=\d)", "\N{NO-BREAK SPACE}", text)
 
 
-def first_paragraph(text: str) -> str:
-    """Return the first paragraph of a docstring or a description, on one line."""
-    return " ".join(text.strip().partition("\n\n")[0].split())
-
-
 def join_nonempty(separator: str, *parts: str | None) -> str:
     """Join the parts that have any text."""
     return separator.join(part for part in parts if part)
