@@ -6,9 +6,9 @@ import pytest
 
 from chaosctl.analysis.facts.consensus.handovers import failed_handovers
 from chaosctl.analysis.findings.blame import blame_of
+from chaosctl.analysis.findings.shown_outages import faults_behind_downtime
 from chaosctl.reports.details.failed_requests import costly_default, reasons_by_phase
 from chaosctl.reports.timeline.facts import facts_of
-from chaosctl.reports.timeline.shown_outages import faults_behind_downtime
 from tests.reports.printed import report_of, unwrapped
 
 pytestmark = pytest.mark.thorough

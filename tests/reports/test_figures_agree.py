@@ -10,6 +10,7 @@ from xml.etree import ElementTree as ET
 import msgspec
 import pytest
 
+from chaosctl.analysis.findings.shown_outages import listed_outages
 from chaosctl.analysis.metrics import measure_all
 from chaosctl.analysis.verdict.decide import judge
 from chaosctl.experiment.model import ExpectTable
@@ -25,7 +26,6 @@ from chaosctl.reports.run_history.runs import read_history
 from chaosctl.reports.run_history.screen import history_screen
 from chaosctl.reports.screen.values import measured_text
 from chaosctl.reports.timeline.outage_words import outage_text
-from chaosctl.reports.timeline.shown_outages import listed_outages
 from tests.analysis.metrics.run_builder import RunBuilder
 from tests.conftest import plan_of
 from tests.reports.printed import cell_of, first_screen, range_of, report_of, unwrapped, visible_words

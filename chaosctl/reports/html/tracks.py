@@ -18,6 +18,7 @@ from typing import Literal, NamedTuple
 from chaosctl.analysis.facts.consensus.leadership import known_until_ns, terms_of
 from chaosctl.analysis.facts.run.phases import FaultPeriod, Phases
 from chaosctl.analysis.findings.blame import blame_of, damage_seen_ns
+from chaosctl.analysis.findings.shown_outages import counted_outages, listed_outages
 from chaosctl.faults.wording import NO_ROLES
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.files.verdict_document import Damage
@@ -28,7 +29,6 @@ from chaosctl.reports.html.plots import Scale
 from chaosctl.reports.timeline.by_fault import FaultTimeline
 from chaosctl.reports.timeline.facts import roles_at
 from chaosctl.reports.timeline.outage_words import clients_text, outage_text
-from chaosctl.reports.timeline.shown_outages import counted_outages, listed_outages
 from chaosctl.reports.wording.fault_text import affected_nodes, fault_clause
 from chaosctl.reports.wording.formatting import time_text
 from chaosctl.support.text import printable

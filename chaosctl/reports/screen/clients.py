@@ -10,6 +10,14 @@ It tells both, because neither implies the other: requests can wait out an outag
 from chaosctl.analysis.facts.requests.drains import drains_of
 from chaosctl.analysis.facts.run.phases import BEFORE, FAULTS, Phases
 from chaosctl.analysis.facts.run.steps import recorded_steps
+from chaosctl.analysis.findings.shown_outages import (
+    ListedOutage,
+    counted_outages,
+    faults_behind_downtime,
+    kinds_down_longest,
+    longest_outage,
+    outages_of_some_clients,
+)
 from chaosctl.analysis.findings.unclear_reads import unclear_reads
 from chaosctl.analysis.metrics.degradation import DegradedPeriod, degraded_periods
 from chaosctl.analysis.metrics.demand import Slice, demand_of
@@ -30,14 +38,6 @@ from chaosctl.reports.details.tables import overall_value
 from chaosctl.reports.screen.strip import has_many_faults
 from chaosctl.reports.screen.values import measured_text
 from chaosctl.reports.timeline.outage_words import kinds_text, outage_text
-from chaosctl.reports.timeline.shown_outages import (
-    ListedOutage,
-    counted_outages,
-    faults_behind_downtime,
-    kinds_down_longest,
-    longest_outage,
-    outages_of_some_clients,
-)
 from chaosctl.reports.wording.formatting import join_nonempty
 from chaosctl.support.text import plural
 from chaosctl.support.units import NS_PER_S

@@ -17,6 +17,7 @@ from chaosctl.analysis.facts.run.fault_commands import commands_by_occurrence
 from chaosctl.analysis.facts.run.phases import Phases
 from chaosctl.analysis.facts.run.steps import early_stop
 from chaosctl.analysis.findings.gravity import Gravity, gravity_of
+from chaosctl.analysis.findings.shown_outages import length_of, listed_outages, longest_outage
 from chaosctl.analysis.metrics.demand import demand_of
 from chaosctl.analysis.metrics.outages import outages_of
 from chaosctl.analysis.verdict.fault_effects import UNSEEN, unreported_missed_starts
@@ -52,7 +53,6 @@ from chaosctl.reports.screen.fields import advice_on_fields, compared_fields
 from chaosctl.reports.screen.trouble import logged_error, node_problems, troubles_of
 from chaosctl.reports.screen.why import why_notes
 from chaosctl.reports.timeline.outage_words import outage_text
-from chaosctl.reports.timeline.shown_outages import length_of, listed_outages, longest_outage
 from chaosctl.reports.wording.formatting import CLIENT_KINDS
 from chaosctl.reports.wording.numbers import value_text
 from chaosctl.support.grouping import first_of_each

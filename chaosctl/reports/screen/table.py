@@ -11,6 +11,7 @@ Here is one:
 """
 
 from chaosctl.analysis.facts.run.phases import ALL, BEFORE, FAULTS, Phases
+from chaosctl.analysis.findings.shown_outages import kinds_down_longest
 from chaosctl.analysis.metrics.failover import is_failover_time_from_fault
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.recording import Recording
@@ -19,7 +20,6 @@ from chaosctl.reports.screen.blocks import ValueTable
 from chaosctl.reports.screen.clients import downtime_subject
 from chaosctl.reports.screen.values import PHASE_HEADINGS, measured_text
 from chaosctl.reports.timeline.outage_words import kinds_text
-from chaosctl.reports.timeline.shown_outages import kinds_down_longest
 from chaosctl.support.text import printable
 
 METRICS_BY_PHASE = ("availability", "latency-p50", "latency-p95")

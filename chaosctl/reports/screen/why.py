@@ -24,6 +24,7 @@ from chaosctl.analysis.facts.visibility import visibility_of
 from chaosctl.analysis.facts.visibility.reported_losses import older_winners
 from chaosctl.analysis.findings.blame import blame_of, last_fault_before
 from chaosctl.analysis.findings.losses import Miss, losses_of
+from chaosctl.analysis.findings.shown_outages import longest_outage
 from chaosctl.analysis.metrics.consistency import lost_writes
 from chaosctl.analysis.verdict.accepted_losses import apply_accepted_losses
 from chaosctl.node.file_points import Reversion, describe_point
@@ -35,7 +36,6 @@ from chaosctl.recording.files.verdict_document import Verdict
 from chaosctl.recording.recording import Recording, cached_per_recording
 from chaosctl.reports.details.anomalies import failed_checks, main_anomaly
 from chaosctl.reports.screen.blocks import DETAIL, NoteLine
-from chaosctl.reports.timeline.shown_outages import longest_outage
 from chaosctl.support.text import printable
 
 REVERSIONS: dict[Reversion, str] = {

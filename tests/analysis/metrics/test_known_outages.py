@@ -11,7 +11,7 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from chaosctl.reports.timeline.shown_outages import faults_behind_downtime
+from chaosctl.analysis.findings.shown_outages import faults_behind_downtime
 from tests.analysis.metrics.known_outages import (
     END_MS,
     KINDS,

@@ -6,9 +6,9 @@ import pytest
 from msgspec.structs import replace
 
 from chaosctl.analysis.findings.blame import blame_of
+from chaosctl.analysis.findings.shown_outages import faults_behind_downtime, outages_of_some_clients
 from chaosctl.reports.details.anomalies import found_anomalies
 from chaosctl.reports.screen.of_run import screen_of
-from chaosctl.reports.timeline.shown_outages import faults_behind_downtime, outages_of_some_clients
 from chaosctl.support.errors import BadInput
 from tests.analysis.metrics.run_builder import MS, RunBuilder
 from tests.reports.printed import cell_of, first_screen, range_of
