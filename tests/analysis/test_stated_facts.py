@@ -11,9 +11,9 @@ import chaosctl
 from chaosctl import Facts
 from chaosctl.analysis.metrics import measure_all
 from chaosctl.analysis.verdict.checking import judge_check
-from chaosctl.recording.migration.from_format_5 import STEP
+from chaosctl.recording.migration import migrate_document
 from chaosctl.recording.recording import flatten_info
-from tests.analysis.checks.recording_builder import RecordingBuilder
+from tests.analysis.checks.recording_builder import RecordingBuilder, make_run_info
 
 FORMER_NAMES = (
     *("accounts", "balance", "max_balance", "items", "units", "customers", "ttl", "lease", "max_attempts", "backend"),
@@ -70,11 +70,20 @@ def test_a_run_of_format_5_gets_the_facts_that_its_pattern_states(simulated, pat
     declared = msgspec.json.decode(msgspec.json.encode(flatten_info(info)))
     del declared["facts"], declared["durations_s"]
 
-    STEP["run.json"]({"declared": declared}, None)
+    migrate_document(Path("run.json"), {"format": 5, "declared": declared})
 
     migrated = msgspec.convert(declared["facts"], Facts)
     assert info.facts.completed_by(migrated) == migrated
     assert declared["durations_s"] == info.timing.durations_s
+
+
+def test_an_older_run_with_siblings_still_has_them(tmp_path):
+    declared = msgspec.to_builtins(flatten_info(make_run_info(options={"conflict": "siblings"})))
+    del declared["keeps_siblings"]
+
+    migrate_document(tmp_path / "run.json", {"format": 4, "declared": declared})
+
+    assert declared["keeps_siblings"]
 
 
 # A user's pattern that has the options of a built-in one, in a class of its own.
@@ -144,3 +153,9 @@ def test_two_holders_are_no_violation_while_an_option_may_be_a_lease(unexplained
     run = RecordingBuilder(unexplained_options=unexplained)
     run.call("acquire", 0, 5, value={"owner": "a"}).call("acquire", 60, 65, value={"owner": "b"})
     assert run.check("mutual-exclusion").result == verdict
+
+
+@pytest.mark.parametrize(("unexplained", "verdict"), [((), "pass"), (("pattern",), "unknown")])
+def test_an_election_without_a_log_does_not_pass_while_an_option_may_say_who_is_behind(unexplained, verdict):
+    run = RecordingBuilder("n1 became_leader term=1", unexplained_options=unexplained)
+    assert run.check("leader-completeness").result == verdict

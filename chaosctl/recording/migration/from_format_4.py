@@ -16,7 +16,7 @@ def _declare_siblings(run: Table, _source: OldFile) -> None:
     """Only the pattern `eventual` has returned siblings, in one of its modes."""
     info = run["declared"]
     if info.get("options", {}).get("conflict") == "siblings":
-        info.setdefault("contract", {})["keeps_siblings"] = True
+        info["keeps_siblings"] = True
 
 
 def _review(review: Table, _source: OldFile) -> None:
