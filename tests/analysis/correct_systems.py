@@ -18,12 +18,21 @@ OPERATION_COUNT = 80
 FINAL_READ_MS = 15_000
 OPENING_BALANCE = 20
 
-KEYS = (7, "7", 1, True, 1.5, "a", [1, 2])
+KEYS = (7, "7", 1, True, 1.5, "", None, [1, 2])
 """Python or a conversion to text would take some of them for the same key."""
+
+ODD_VALUES = (None, True, False, 0, "", [], {}, [1, 2], [1, None], {"siblings": [1, 2]}, "(deleted)", "empty", -0.25)
+"""Code that looks at the form of a value would take them for nothing, for a key and a value, or for a marker."""
+
+WITHOUT_NULL = tuple(value for value in ODD_VALUES if value is not None)
 
 
 class RefusedError(Exception):
     """The state does not allow the operation."""
+
+
+class EmptyError(Exception):
+    """The queue has no message, and says so with an error."""
 
 
 class Model:
@@ -31,10 +40,12 @@ class Model:
 
     workload: ClassVar[str]
     facts = Facts()
+    odd_values: ClassVar[tuple] = ODD_VALUES
 
     def __init__(self, random: Random) -> None:
         self.random = random
-        self.numbers = count(1)
+        self.numbers = count(4)
+        self.unused_values = random.sample(self.odd_values, len(self.odd_values))
         self.forget()
 
     def forget(self) -> None:
@@ -55,12 +66,15 @@ class Model:
 
     def unique_value(self) -> object:
         """Return a new value, which Python or a conversion to text would often take for an earlier one."""
+        if self.unused_values and self.random.random() < 0.3:
+            return self.unused_values.pop()
         number, form = divmod(next(self.numbers), 4)
         return (number, str(number), number + 0.5, {"a": [number]})[form]
 
 
 class Queue(Model):
     workload = "queue"
+    odd_values = WITHOUT_NULL  # A dequeue of null means "empty".
 
     def forget(self):
         self.messages = deque()
@@ -80,6 +94,8 @@ class Queue(Model):
         return message
 
     def dequeue(self, _):
+        if not self.messages and self.random.random() < 0.5:
+            raise EmptyError
         return self.messages.popleft() if self.messages else None
 
 
@@ -133,6 +149,7 @@ class Logs(Model):
 class Registers(Model):
     workload = "txn-rw-register"
     write = "w"
+    odd_values = WITHOUT_NULL  # The isolation checks need unique values, and null is the initial one.
 
     def forget(self):
         self.writes = defaultdict(list)
@@ -165,6 +182,7 @@ class Registers(Model):
 class Lists(Registers):
     workload = "txn-list-append"
     write = "append"
+    odd_values = ODD_VALUES
 
     def shown(self, writes):
         return list(writes) or None
@@ -319,6 +337,8 @@ class History:
             return "ok", getattr(self.model, verb)(argument)
         except RefusedError:
             return "fail:precondition-failed", None
+        except EmptyError:
+            return "fail:empty", None
 
     def _record(self, request: tuple[str, object], outcome: str, result: object, *, overlap_ms: int, **row) -> None:
         verb, argument = request

@@ -18,9 +18,9 @@ from tests.analysis import correct_systems as systems
 from tests.analysis.checks.record_services import CHECKS as CHECKS_OF_RECORDS
 from tests.analysis.checks.record_services import Service, Simulation
 from tests.analysis.checks.recording_builder import RecordingBuilder
-from tests.analysis.correct_systems import FINAL_READ_MS, KEYS, NODES, OPERATION_COUNT, History
+from tests.analysis.correct_systems import FINAL_READ_MS, KEYS, NODES, ODD_VALUES, OPERATION_COUNT, History
 
-VALUES = (1, 2, "1", True, 1.5, [1, 2], [1, None], None, {"a": [1]}, {"siblings": [1, 2]})
+VALUES = (1, "1", {"a": [{"b": None}]}, *ODD_VALUES)
 """So few that clients write each of them again."""
 
 VERBS = {"register": ("read", "write", "cas", "delete"), "set": ("read", "add", "remove"), "counter": ("read", "add")}
@@ -29,6 +29,12 @@ CHECKS_OF_LOSS = {
     "register": ("durability", "linearizable", "eventual-consistency"),
     "set": ("durability", "linearizable", "no-lost-update"),
     "counter": ("durability", "linearizable", "no-lost-update"),
+}
+SESSION_CHECKS = ("read-your-writes", "monotonic-reads", "monotonic-writes", "writes-follow-reads")
+CHECKS_OF_SINGLE_OBJECTS = {
+    "register": (),
+    "set": ("set-full", "set-no-stale-reads"),
+    "counter": ("counter-bounds", "counter-no-stale-reads"),
 }
 OTHER_CHECKS = {"register": ("convergence", "cache-reads"), "set": ("convergence",), "counter": ("convergence",)}
 
@@ -52,6 +58,10 @@ class Store:
 
     def read(self, key: object) -> object:
         state = self.objects[repr(key)]
+        if self.data_type != "register" and not state and self.random.random() < 0.5:
+            return None
+        if self.data_type == "counter":
+            return self.random.choice([state, float(state)])
         return self.random.sample(list(state.values()), len(state)) if self.data_type == "set" else state
 
     def update(self, verb: str, key: object, value: object) -> bool:
@@ -121,13 +131,16 @@ def measured(run: RecordingBuilder, metric: str) -> float:
 @pytest.mark.parametrize("is_keyed", [True, False])
 @pytest.mark.parametrize("data_type", VERBS)
 def test_a_correct_store_passes_everything_and_its_twin_fails_each_check_of_loss(data_type, is_keyed, seed):
+    checks_of_loss = CHECKS_OF_LOSS[data_type] + (() if is_keyed else CHECKS_OF_SINGLE_OBJECTS[data_type])
     correct = history(data_type, seed, is_keyed=is_keyed)
-    for check in (*CHECKS_OF_LOSS[data_type], *OTHER_CHECKS[data_type]):
+    for check in (*checks_of_loss, *OTHER_CHECKS[data_type]):
         assert correct.check(check).result == "pass", check
+    for check in (*SESSION_CHECKS, "no-resurrection"):  # Values repeat, so these may have nothing to compare.
+        assert correct.check(check).result != "fail", check
     assert measured(correct, "lost-writes") == measured(correct, "stale-reads") == 0
 
     forgetful = history(data_type, seed, is_keyed=is_keyed, forgets=True)
-    for check in CHECKS_OF_LOSS[data_type]:
+    for check in checks_of_loss:
         assert forgetful.check(check).result == "fail", check
     assert forgetful.check("convergence").result == "pass"
     assert measured(forgetful, "lost-writes") > 0
@@ -232,3 +245,46 @@ def test_checks_and_metrics_agree_on_what_an_empty_queue_is(empty):
 
     assert [run.check(name).result for name in ("total-queue", "durability")] == ["fail", "fail"]
     assert measure(run.recording(), ["lost-writes"]).find("lost-writes").value == 1
+
+
+def test_a_queue_that_fails_as_empty_while_it_has_a_message_is_not_linearizable():
+    run = RecordingBuilder(workload="queue").then("enqueue", value=1).then("dequeue", "fail:empty")
+    assert run.then("dequeue", result=1).check("linearizable").result == "fail"
+
+
+@pytest.mark.parametrize("check", ["durability", "total-queue", "at-most-once"])
+def test_a_message_of_null_cannot_be_told_from_an_empty_queue(check):
+    run = RecordingBuilder(workload="queue").then("enqueue", value=None).then("enqueue", value=1)
+    run.then("dequeue", result=None).then("dequeue", result=1)
+    run.call("dequeue", FINAL_READ_MS, FINAL_READ_MS + 1, final=True)
+    assert run.check(check).result == "unknown"
+
+
+@pytest.mark.parametrize(("second_message", "verdict"), [([1, 3], "pass"), (None, "fail")])
+@pytest.mark.parametrize("has_names", [True, False])
+def test_a_message_may_be_a_pair_whether_or_not_queues_have_names(has_names, second_message, verdict):
+    def named(value):
+        return ["q", value] if has_names else value
+
+    run = RecordingBuilder(workload="mine.py", semantics=Semantics.with_usual_names("queue"))
+    run.then("enqueue", value=named([1, 2])).then("enqueue", value=named([1, 3]))
+    for message in ([1, 2], second_message):
+        run.then("dequeue", value=named(None), result=named(message))
+    run.call("dequeue", FINAL_READ_MS, FINAL_READ_MS + 1, value=named(None), result=named(None), final=True)
+    assert set(verdicts(run, ("durability", "fifo-queue", "linearizable")).values()) == {verdict}
+
+
+def test_a_transaction_may_write_null():
+    run = RecordingBuilder(nodes=1, workload="txn-rw-register")
+    for value in (1, None):
+        run.then("txn", value=[["w", 0, value]], result=[["w", 0, value]])
+    run.call("txn", FINAL_READ_MS, FINAL_READ_MS + 1, value=[["r", 0, None]], result=[["r", 0, None]], final=True)
+    assert run.check("durability").result == "pass"
+    assert run.check("serializable").result == "unknown"  # It needs unique values, and null is the initial one.
+
+
+def test_a_client_that_has_deleted_its_write_may_read_null():
+    run = RecordingBuilder(workload="key-value", semantics=Semantics.with_usual_names("register"))
+    run.then("write", value=[0, 1], process=0).then("delete", value=[0, None], process=0)
+    run.then("read", value=[0, None], result=[0, None], process=0)
+    assert run.check("read-your-writes").result == "pass"

@@ -12,9 +12,8 @@ from typing import Any, TypedDict, Unpack
 from msgspec.structs import replace
 
 from chaosctl.analysis.checks.linearizability.models import OPERATIONS_WITH_RESULT
-from chaosctl.analysis.facts.data.registers import is_key_value_pair
 from chaosctl.analysis.facts.data.tombstones import TOMBSTONE
-from chaosctl.analysis.facts.data.values import hashable, to_json
+from chaosctl.analysis.facts.data.values import hashable, is_pair, to_json
 from chaosctl.analysis.findings.result import Evidence
 from chaosctl.recording.calls import Call
 from chaosctl.recording.event_types import RecordedEvent
@@ -165,7 +164,7 @@ def call_text(call: Call, key: Hashable = None, *, mark_unanswered: bool = True)
             else f"wrote {value_text(argument)}{key_text('to')}"
         )
         return f"{caller} {change}{through}{no_answer_mark}"
-    if verb == "cas" and is_key_value_pair(argument) and not has_result:
+    if verb == "cas" and is_pair(argument) and not has_result:
         old, new = map(value_text, argument)
         return f"{caller} replaced {old} with {new}{key_text('in')}{through}{no_answer_mark}"
     if not is_answered:
@@ -188,7 +187,7 @@ def _has_result_to_show(call: Call) -> bool:
 
 
 def _starts_with_key(value: Any, key: Hashable) -> bool:
-    return key is not None and is_key_value_pair(value) and hashable(value[0]) == key
+    return key is not None and is_pair(value) and hashable(value[0]) == key
 
 
 def _without_key(value: Any, key: Hashable) -> Any:

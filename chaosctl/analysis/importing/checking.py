@@ -32,9 +32,6 @@ from chaosctl.recording.calls import Call, calls_of
 from chaosctl.recording.recording import Recording
 from chaosctl.support.errors import BadInput
 
-CHECKS_WITH_MODEL = (*OBJECT_CHECKS, *QUEUE_CHECKS)
-"""The checks that take the model of the data type. They split a history by key themselves, so they get all of it."""
-
 
 class CheckedHistory(msgspec.Struct, frozen=True):
     """An imported history, the data type that it was checked as, and the results."""
@@ -161,9 +158,9 @@ def _can_check_transfers(recording: Recording) -> bool:
 
 def _run_check(name: str, history: PreparedHistory) -> CheckResult:
     """Run one check on the history, or on each of its keys if the check knows only a single object."""
-    if name in CHECKS_WITH_MODEL:
+    if name in OBJECT_CHECKS:
         return judge_check(name, history.recording, history.model)
-    if not history.is_keyed or history.model is None:
+    if name in QUEUE_CHECKS or not history.is_keyed or history.model is None:
         return judge_check(name, history.recording)
 
     recording_by_key = _single_objects(history, history.model)

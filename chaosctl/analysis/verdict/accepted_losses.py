@@ -22,13 +22,14 @@ from msgspec.structs import replace
 
 from chaosctl.analysis.checks import DURABILITY, load_check
 from chaosctl.analysis.checks.consistency.resurrection import NO_RESURRECTION, judge_resurrections
+from chaosctl.analysis.facts.data.decoding import object_calls, split_key
 from chaosctl.analysis.facts.data.registers import stored_name
 from chaosctl.analysis.facts.data.resurrections import resurrections_of
 from chaosctl.analysis.facts.data.values import hashable, hashable_set
 from chaosctl.analysis.facts.records.records import records_of
 from chaosctl.analysis.facts.run.phases import FaultPeriod, Phases
 from chaosctl.analysis.facts.visibility import has_independent_keys, visibility_of
-from chaosctl.analysis.facts.visibility.accesses import Visibility, Write, object_calls
+from chaosctl.analysis.facts.visibility.accesses import Visibility, Write
 from chaosctl.analysis.facts.visibility.registers import conflict_losers
 from chaosctl.analysis.facts.visibility.reported_losses import OlderWinner, displaced_by_older, older_winners
 from chaosctl.analysis.findings.blame import damage_seen_ns, with_blamed_fault
@@ -42,6 +43,7 @@ from chaosctl.experiment.guarantees import why_loss_is_allowed
 from chaosctl.faults.node_faults import Crash
 from chaosctl.recording.recording import Recording
 from chaosctl.recording.records import Operation
+from chaosctl.recording.semantics import Verb
 from chaosctl.support.units import END_OF_TIME
 
 
@@ -249,12 +251,13 @@ def _reads_of_unwritten_values(visibility: Visibility) -> set[int]:
     return {read.invocation_index for read in visibility.reads if not hashable_set(read.values) <= written[read.key]}
 
 
-def _without_keys(row: Operation, verb: str, keys: set[Hashable]) -> Operation | None:
+def _without_keys(row: Operation, verb: Verb, keys: set[Hashable]) -> Operation | None:
     """Return a row of the history without its steps on these keys, or None if it has no others."""
     if verb == "list":
         return row
     if verb != "txn":
-        return None if hashable(row.value[0]) in keys else row
+        parts = split_key(row.value, is_keyed=True)
+        return None if parts is not None and parts[0] in keys else row
     steps = [step for step in row.value if hashable(step[1]) not in keys]
     return replace(row, value=steps) if steps else None
 

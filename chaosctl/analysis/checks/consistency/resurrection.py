@@ -13,11 +13,12 @@ from chaosctl.analysis.checks.final_reads import why_still_deferred, why_still_l
 from chaosctl.analysis.checks.needs import CompleteRun, Succeeded
 from chaosctl.analysis.facts.data.deletes import may_read_stale
 from chaosctl.analysis.facts.data.resurrections import Resurrection, resurrections_of
+from chaosctl.analysis.facts.data.undeclared import declaration_of
+from chaosctl.analysis.facts.visibility.accesses import Read
 from chaosctl.analysis.facts.visibility.lag import settle_time_ns
 from chaosctl.analysis.findings.advice import too_few_operations
 from chaosctl.analysis.findings.damage import CAME_BACK, MISSED_WRITES, MISSING_WRITES, STILL_RETURNED
 from chaosctl.analysis.findings.result import Anomaly, CheckResult, Damage, Rank, passed, violated
-from chaosctl.recording.calls import Call
 from chaosctl.recording.files.verdict_document import Overdue
 from chaosctl.recording.recording import Recording, RunInfo
 
@@ -95,11 +96,11 @@ def _report(recording: Recording, cases: Sequence[Resurrection]) -> CheckResult:
         counted_as=MISSING_WRITES if lost else MISSED_WRITES,
     )
     case = min(cases, key=lambda each: each.first.call.last.index)
-    deleted, found = _what_happened(info, case, case.first.call)
+    deleted, found = _what_happened(recording, case, case.first)
     evidence = [operation_evidence(case.delete.call.last, deleted), operation_evidence(case.first.call.last, found)]
     if may_read_stale(info) and not case.first.call.invoked.final:  # Only a final read shows that it stays.
-        last = case.reads[-1].call
-        evidence.append(operation_evidence(last.last, _what_happened(info, case, last)[1]))
+        last = case.reads[-1]
+        evidence.append(operation_evidence(last.call.last, _what_happened(recording, case, last)[1]))
     finding = violated(f"{damage.text}: {deleted}, but {found}.", *evidence, resurrected=len(cases))
     return _with_racing_write(replace(finding, tells_loss=bool(lost)).with_damage(damage), info, case)
 
@@ -128,19 +129,19 @@ def _unit(info: RunInfo) -> str:
     return {"records": "deleted record", "register": "deleted key"}.get(info.data_type, "removed element")
 
 
-def _what_happened(info: RunInfo, case: Resurrection, read: Call) -> tuple[str, str]:
+def _what_happened(recording: Recording, case: Resurrection, read: Read) -> tuple[str, str]:
     """Return a clause for the delete, and one for the read."""
     delete = case.delete.call
-    is_keyed = info.semantics is None or info.semantics.is_keyed
-    key, argument = delete.invoked.value if is_keyed else (None, delete.invoked.value)
+    key = case.delete.key
+    is_keyed = declaration_of(recording).is_keyed
     remark = ", which found nothing" if delete.error else ""
-    if info.verb_of(delete.invoked.f) == "delete":
+    if recording.info.verb_of(delete.invoked.f) == "delete":
         name = key_name(delete, key) if is_keyed else "the value"
-        value = value_text(read.result[1] if is_keyed else read.result)
+        value = value_text(read.answer)
         deleted = f"{caller_name(delete)} deleted {name} through {delete.node}{remark}"
         returned = f"still returned {name}" if case.has_stayed else f"returned {name} again"
-        return deleted, f"{read.node} {returned}: {value}"
-    element = f"element {value_text(argument)}"
+        return deleted, f"{read.call.node} {returned}: {value}"
+    element = f"element {value_text(case.delete.value)}"
     origin = f" from {key_name(delete, key)}" if is_keyed else ""
     removed = f"{caller_name(delete)} removed {element}{origin} through {delete.node}{remark}"
-    return removed, f"{read.node} returned the removed {element}"
+    return removed, f"{read.call.node} returned the removed {element}"

@@ -19,27 +19,25 @@ In these violations, A, B and C are sessions, and x and y start at 0:
 from collections.abc import Hashable, Iterator
 from dataclasses import dataclass, field
 from operator import attrgetter
-from typing import Any, ClassVar, Literal, NamedTuple
+from typing import ClassVar, Literal, NamedTuple
 
 from msgspec.structs import replace
 
 from chaosctl.analysis.checks.check import Check, Timing
-from chaosctl.analysis.checks.consistency.objects import has_keys
 from chaosctl.analysis.checks.evidence import call_text, count_text, operation_evidence
 from chaosctl.analysis.checks.linearizability.models import KeyValue, Model, Register
 from chaosctl.analysis.checks.needs import CompleteRun, Sent
-from chaosctl.analysis.facts.data.registers import siblings_of
+from chaosctl.analysis.facts.data.decoding import Access, decoded_history
+from chaosctl.analysis.facts.data.tombstones import as_registers
 from chaosctl.analysis.facts.data.values import hashable
-from chaosctl.analysis.facts.visibility.accesses import object_calls
 from chaosctl.analysis.findings.advice import not_applicable, too_few_operations
 from chaosctl.analysis.findings.result import Anomaly, CheckResult, Damage, passed, violated
 from chaosctl.recording.calls import Call
 from chaosctl.recording.recording import Recording
+from chaosctl.recording.semantics import Verb
 from chaosctl.support.grouping import grouped
 
-READS = ("read", "get")
-
-WRITES = ("write", "put", "cas")
+WRITES: tuple[Verb, ...] = ("write", "put", "cas")
 
 
 class Version(NamedTuple):
@@ -58,7 +56,7 @@ class Version(NamedTuple):
 INITIAL_VERSION = Version(None, 0)
 
 
-class Access(NamedTuple):
+class _VersionedAccess(NamedTuple):
     """A successful read or write. A read has several versions if the store returned concurrent ones, its *siblings*."""
 
     call: Call
@@ -72,22 +70,20 @@ class Access(NamedTuple):
         return len(self.versions) > 1
 
 
-Session = list[Access]
+Session = list[_VersionedAccess]
 """The successful reads and writes of one process, in order."""
 
 
 class _StaleAccess(NamedTuple):
     """A read that violates a guarantee, and the earlier calls that required a newer version."""
 
-    read: Access
-    witnesses: tuple[Call, ...]
+    read: _VersionedAccess
+    witnesses: tuple[_VersionedAccess, ...]
     complaint: str
 
     def violation(self) -> CheckResult:
-        evidence = []
-        for call in (*self.witnesses, self.read.call):
-            key, _value = _split_key(call.invoked.value, keyed=self.read.key is not None)
-            evidence.append(operation_evidence(call.last, call_text(call, key)))
+        cited = (*self.witnesses, self.read)
+        evidence = [operation_evidence(each.call.last, call_text(each.call, each.key)) for each in cited]
         finding = violated(f"{call_text(self.read.call, self.read.key)}, {self.complaint}.", *evidence)
         return finding.about("operation", self.read.call.invoked.index)
 
@@ -108,7 +104,7 @@ class SessionGuarantee(Check):
     def judge(self, recording: Recording) -> CheckResult:
         if self._model is not None and not isinstance(self._model, Register | KeyValue):
             return not_applicable(recording, "Session guarantees are only checked for registers and key-value stores.")
-        history = _SessionHistory(recording, self._model or Register())
+        history = _SessionHistory(recording)
 
         results = list(self.judge_reads(history.sessions))
         read_count = len(results)
@@ -144,7 +140,7 @@ class ReadYourWrites(SessionGuarantee):
             own_writes = _LowerBounds()
             for access in session:
                 if access.is_write:
-                    own_writes.add(access.key, access.versions[0], (access.call,))
+                    own_writes.add(access.key, access.versions[0], (access,))
                 elif access.key in own_writes.by_key:
                     yield _judge_read(access, own_writes.witnesses_against(access), "which is older than its own write")
 
@@ -163,7 +159,7 @@ class MonotonicReads(SessionGuarantee):
         for session in sessions:
             yield from self._judge_session([access for access in session if not access.is_write])
 
-    def _judge_session(self, reads: list[Access]) -> Iterator[_StaleAccess | None]:
+    def _judge_session(self, reads: list[_VersionedAccess]) -> Iterator[_StaleAccess | None]:
         """Check that no read falls behind an earlier one, or returns to a version that the session saw replaced.
 
         The second rule covers versions of different writers, whose order we do not know. If a session reads 1, 2 and
@@ -171,7 +167,7 @@ class MonotonicReads(SessionGuarantee):
         """
         seen = _LowerBounds()
         replaced: dict[tuple[Hashable, Version], _Witnesses] = {}  # The two reads that showed each replacement.
-        last_reads: dict[Hashable, Access] = {}
+        last_reads: dict[Hashable, _VersionedAccess] = {}
         for read in reads:
             previous = last_reads.get(read.key)
             if previous is not None:
@@ -181,10 +177,10 @@ class MonotonicReads(SessionGuarantee):
                 yield _judge_read(read, witnesses, "which is older than its earlier read")
 
                 if previous.versions != read.versions and not previous.has_siblings and not read.has_siblings:
-                    replaced.setdefault((read.key, previous.versions[0]), (previous.call, read.call))
+                    replaced.setdefault((read.key, previous.versions[0]), (previous, read))
 
             for version in read.versions:
-                seen.add(read.key, version, (read.call,))
+                seen.add(read.key, version, (read,))
             last_reads[read.key] = read
 
 
@@ -220,7 +216,7 @@ class WritesFollowReads(SessionGuarantee):
 # What a session must see.
 
 
-_Witnesses = tuple[Call, ...]
+_Witnesses = tuple[_VersionedAccess, ...]
 """The earlier calls that oblige a session to see a version. A report cites them."""
 
 
@@ -247,7 +243,7 @@ class _LowerBounds:
         if known is None or known.version.number < version.number:
             by_writer[version.process] = _Bound(version, witnesses)
 
-    def witnesses_against(self, access: Access) -> _Witnesses:
+    def witnesses_against(self, access: _VersionedAccess) -> _Witnesses:
         """Return the witnesses of a bound that the read falls behind, or () if there is none."""
         for version, witnesses in self.by_key.get(access.key, {}).values():
             # A read with siblings is stale only if all of them are too old.
@@ -259,15 +255,15 @@ class _LowerBounds:
 class _Dependencies(NamedTuple):
     """A write, and the accesses of its session that anyone who sees the write must see too."""
 
-    write: Access
-    predecessors: tuple[Access, ...]
+    write: _VersionedAccess
+    predecessors: tuple[_VersionedAccess, ...]
 
 
 def _dependencies_of_writes(sessions: list[Session], *, on: Literal["writes", "reads"]) -> dict[Version, _Dependencies]:
     """Return what each write depends `on`: its session's latest earlier write, or read, of every key."""
     dependencies_by_write: dict[Version, _Dependencies] = {}
     for session in sessions:
-        latest: dict[Hashable, Access] = {}
+        latest: dict[Hashable, _VersionedAccess] = {}
         for access in session:
             if access.is_write:
                 dependencies_by_write[access.versions[0]] = _Dependencies(access, tuple(latest.values()))
@@ -293,15 +289,15 @@ def _judge_dependent_reads(
                     _require_predecessors(required, dependencies_by_write[version], access)
 
 
-def _require_predecessors(required: _LowerBounds, dependencies: _Dependencies, read: Access) -> None:
+def _require_predecessors(required: _LowerBounds, dependencies: _Dependencies, read: _VersionedAccess) -> None:
     """Raise a session's bounds, because `read` has seen the write with these dependencies."""
     for earlier in dependencies.predecessors:
-        witnesses = (earlier.call, dependencies.write.call, read.call)
+        witnesses = (earlier, dependencies.write, read)
         for version in earlier.versions:
             required.add(earlier.key, version, witnesses)
 
 
-def _judge_read(read: Access, witnesses: _Witnesses, complaint: str) -> _StaleAccess | None:
+def _judge_read(read: _VersionedAccess, witnesses: _Witnesses, complaint: str) -> _StaleAccess | None:
     """Return a read as stale if `witnesses` required a newer version, or None if there are none."""
     return _StaleAccess(read, witnesses, complaint) if witnesses else None
 
@@ -310,7 +306,7 @@ def _judge_read(read: Access, witnesses: _Witnesses, complaint: str) -> _StaleAc
 
 
 class _SessionHistory:
-    """The successful reads and writes, by process. `model` gives the initial value if the run declares none.
+    """The successful reads and writes, by process.
 
     A read shows only a value, so the value must identify its write:
 
@@ -320,51 +316,37 @@ class _SessionHistory:
         B reads x = 2     ambiguous: this read and both writes are left out
     """
 
-    def __init__(self, recording: Recording, model: Model) -> None:
-        calls = [call for call in object_calls(recording) if call.verb in (*READS, *WRITES)]
+    def __init__(self, recording: Recording) -> None:
         self._info = recording.info
-        self._model = model
-        semantics = recording.info.semantics
-        self._keyed = semantics.is_keyed if semantics and semantics.verbs else has_keys(calls, model)
+        accesses = decoded_history(as_registers(recording)).accesses
         self._versions: dict[tuple[Hashable, Hashable], Version | None] = {}
         """The version of each written (key, value), or None if it was written more than once."""
-        for number, call in enumerate(calls):
-            if call.verb in WRITES and call.outcome != "fail":  # A read may show even a write that timed out.
-                written = self._written_pair(call)
+        for number, access in enumerate(accesses):
+            call = access.call
+            if access.verb != "read" and call.outcome != "fail":  # A read may show even a write that timed out.
+                written = (access.key, hashable(access.written))
                 session = -1 - call.invoked.index if call.is_deferred else call.session  # It has no place in its own.
                 self._versions[written] = None if written in self._versions else Version(session, number)
 
-        accesses = [self._access_of(call) for call in calls if call.outcome == "ok" and not call.is_deferred]
-        self.sessions = list(grouped(filter(None, accesses), attrgetter("call.session")).values())
-        self.ambiguous_count = accesses.count(None)
+        successes = [each for each in accesses if each.call.outcome == "ok" and not each.call.is_deferred]
+        versioned = list(map(self._with_versions, successes))
+        self.sessions = list(grouped(filter(None, versioned), attrgetter("call.session")).values())
+        self.ambiguous_count = versioned.count(None)
 
-    def _access_of(self, call: Call) -> Access | None:
-        """Return a successful call with the versions that it wrote or showed, or None if it is ambiguous."""
-        is_write = call.verb in WRITES
+    def _with_versions(self, access: Access) -> _VersionedAccess | None:
+        """Return a successful access with the versions that it wrote or showed, or None if it is ambiguous."""
+        is_write = access.verb != "read"
         if is_write:
-            key, value = self._written_pair(call)
-            versions = [self._versions[key, value]]
+            versions = [self._versions[access.key, hashable(access.written)]]
         else:
-            key, _ = _split_key(call.result, keyed=self._keyed)
-            shown = siblings_of(self._info, call.result[1] if self._keyed else call.result)
-            versions = [self._version_read(key, hashable(value)) for value in shown]
-        return None if None in versions else Access(call, key, is_write, tuple(filter(None, versions)))
+            versions = [self._version_read(access.key, hashable(value)) for value in access.shown or [None]]
+        if None in versions:
+            return None
+        return _VersionedAccess(access.call, access.key, is_write, tuple(filter(None, versions)))
 
     def _version_read(self, key: Hashable, value: Hashable) -> Version | None:
         """Return the origin of a value, or None if it has several, or none."""
-        declared = self._info.initial_value(key)
-        initial = self._model.initial if declared is None else hashable(declared)
+        initial = hashable(self._info.initial_value(key))
         if value == initial:  # If a client wrote the initial value again, the read may show either version.
             return None if (key, value) in self._versions else INITIAL_VERSION
         return self._versions.get((key, value))
-
-    def _written_pair(self, write: Call) -> tuple[Hashable, Hashable]:
-        """Return the key and the new value of a write, or of a compare-and-set with its [old, new]."""
-        key, value = _split_key(write.invoked.value, keyed=self._keyed)
-        return key, value[1] if write.verb == "cas" else value
-
-
-def _split_key(value: object, *, keyed: bool) -> tuple[Hashable, Any]:
-    """Return an operation's key and value in hashable form. Without keys, the key is None."""
-    plain = hashable(value)
-    return (plain[0], plain[1]) if keyed else (None, plain)

@@ -23,7 +23,7 @@ from enum import Enum, auto
 from typing import Any, ClassVar
 
 from chaosctl.analysis.facts.data.micro_ops import READS, WRITES
-from chaosctl.analysis.facts.data.values import hashable
+from chaosctl.analysis.facts.data.values import hashable, is_integer
 
 IMPOSSIBLE: Hashable = object()
 """Returned by `Model.apply` if the state contradicts the operation's result."""
@@ -66,8 +66,8 @@ class Model:
     only_grows: ClassVar[bool] = False
     """Whether the state only grows between `resets`. The search then prunes with `may_become`."""
 
-    keyed: bool | None = None
-    """Whether the history has several objects of this type. None means that the check detects it from the history.
+    keyed: bool = False
+    """Whether the history has several objects of this type.
 
     With several objects, each value is `[key, value]`. For a mutex, the value is then the name of the lock.
     """
@@ -238,7 +238,7 @@ class KeyValue(Model):
 
 
 class Counter(Model):
-    """A number that is added to, and read; an increment without a number adds 1."""
+    """A number that is added to, and read; an increment without a number adds 1, and a read of null is 0."""
 
     operations = frozenset({"add", "increment", "read"})
     reads = frozenset({"read"})
@@ -247,16 +247,19 @@ class Counter(Model):
 
     def apply(self, state: int, verb: str, value: int | None) -> Hashable:
         if verb == "read":
-            return state if state == value else IMPOSSIBLE
+            return state if state == self.state_of(value) else IMPOSSIBLE
         return state + (1 if value is None else value)
 
     def accepts(self, verb: str, value: object) -> bool:
-        return type(value) is int or (verb == "increment" and value is None)
+        return is_integer(value) or (verb != "add" and value is None)
+
+    def state_of(self, answer: Any) -> Any:
+        return answer or 0
 
     def observation(self, verb: str, value: Any) -> Reveals:
         if verb != "read":
             return Reveals.NOT_A_READ
-        return Reveals.NO_UPDATE if value == 0 else Reveals.UPDATE
+        return Reveals.NO_UPDATE if self.state_of(value) == 0 else Reveals.UPDATE
 
 
 # Locks.
@@ -411,7 +414,7 @@ MODELS: dict[str, type[Model]] = {
     "counter": Counter,
     "log": Log,
 }
-"""Models by name, in the order in which `objects.model_of` tries them."""
+"""Models by the name that `chaosctl check --model` takes."""
 
 
 def _as_text(value: object) -> str:

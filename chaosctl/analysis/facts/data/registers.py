@@ -1,7 +1,4 @@
-"""Which writes to a key-value store survived a run, according to the final reads and the events of the nodes.
-
-A store such as Dynamo may answer a read with several concurrent values, called *siblings*.
-"""
+"""Which writes to a key-value store survived a run, according to the final reads and the events of the nodes."""
 
 from collections import defaultdict
 from collections.abc import Hashable, Iterable
@@ -10,7 +7,7 @@ from typing import Any
 from chaosctl.analysis.facts.data.values import hashable
 from chaosctl.recording.event_types.storage import LogTruncated, Replaced, Sequenced, Superseded
 from chaosctl.recording.events import events_of
-from chaosctl.recording.recording import Recording, RunInfo
+from chaosctl.recording.recording import Recording
 
 KeyValue = tuple[str, Hashable]
 """Identifies a write in the events of the nodes: by the `stored_name` of its key, and its `hashable` value."""
@@ -63,19 +60,3 @@ def discarded_writes(recording: Recording) -> set[KeyValue]:
                 log = logs.pop(event.node, {})
                 discarded.update(write for sequence, write in log.items() if sequence > base)
     return discarded
-
-
-# The form of values.
-
-
-def siblings_of(info: RunInfo, answer: object) -> list[Any]:
-    """Return the values in a read's answer. There are several only if the store declares that it keeps siblings."""
-    match answer:
-        case {"siblings": [*values]} if info.contract.keeps_siblings:
-            return values
-    return [answer]
-
-
-def is_key_value_pair(value: object) -> bool:
-    """Return whether an operation's value has the form [key, value]."""
-    return isinstance(value, list | tuple) and len(value) == 2

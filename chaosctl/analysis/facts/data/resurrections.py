@@ -81,7 +81,8 @@ def _deleted_keys(recording: Recording, visibility: Visibility, deletes: list[Wr
     overdue = visibility.lost | visibility.unreplicated
     keys = {delete.key: _Key(recording, overdue) for delete in deletes}
     for write in visibility.writes:
-        if write.key in keys and write.may_have_happened and not _is_delete(recording.info, write):
+        erases = write.value == TOMBSTONE or _is_delete(recording.info, write)  # A write of null is a tombstone too.
+        if write.key in keys and write.may_have_happened and not erases:
             keys[write.key].writes_by_value[write.value].append(write)
     for read in visibility.reads:
         if read.key in keys:

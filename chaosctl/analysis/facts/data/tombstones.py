@@ -23,26 +23,26 @@ Rows keep their index, time and operation name, so evidence still cites the reco
 """
 
 import dataclasses
-from collections import defaultdict
-from collections.abc import Hashable, Iterator
+from collections.abc import Iterator
 from operator import attrgetter
 
 from msgspec.structs import replace
 
+from chaosctl.analysis.facts.data.decoding import Access, decoded_history
 from chaosctl.analysis.facts.data.deletes import MISSING, by_effect, is_conflict
-from chaosctl.analysis.facts.data.registers import is_key_value_pair
-from chaosctl.analysis.facts.data.values import hashable
+from chaosctl.analysis.facts.data.values import StrictValue
 from chaosctl.analysis.facts.records.records import RecordHistory, RecordIndex, records_of
 from chaosctl.analysis.facts.records.reused_ids import unjudged_records
 from chaosctl.node.messages import ErrorCode, error_name
 from chaosctl.recording.calls import Call, calls_of
 from chaosctl.recording.recording import Recording, RunInfo, cached_per_recording
 from chaosctl.recording.records import BEFORE_FIRST_ROW, REJECTED_REPEAT, Operation, Outcome
-from chaosctl.recording.semantics import RECORD_NOUN, VERBS, Semantics, Verb
+from chaosctl.recording.semantics import RECORD_NOUN, Semantics, Verb
+from chaosctl.support.grouping import grouped
 from chaosctl.support.units import END_OF_TIME
 
-TOMBSTONE = "(deleted)"
-"""The value that a delete writes."""
+TOMBSTONE = StrictValue("(deleted)")
+"""The value that a delete writes. It differs from any that a client writes, even from the same text."""
 
 REJECTIONS = frozenset(
     {error_name(ErrorCode.PRECONDITION_FAILED), error_name(ErrorCode.NOT_SUPPORTED), REJECTED_REPEAT}
@@ -108,87 +108,89 @@ def _with_rows(recording: Recording, operations: list[Operation], info: RunInfo)
 
 def _rows_of_keys(recording: Recording) -> Iterator[Operation]:
     """Apply rule 1. A key may be deleted several times, and be written again."""
-    info = recording.info
-    is_keyed = info.semantics is None or info.semantics.is_keyed
-    calls_by_key: defaultdict[Hashable, list[Call]] = defaultdict(list)
-    for call in calls_of(recording, *VERBS["register"]):
-        if is_keyed and not is_key_value_pair(call.invoked.value):
-            yield from call.rows  # The decoder reports it.
-        else:
-            key = hashable(call.invoked.value[0] if is_keyed else None)
-            calls_by_key[key].append(by_effect(info, call) if call.verb == "delete" else call)
-    for calls in calls_by_key.values():
-        yield from _Key(info, calls, is_keyed=is_keyed).rows()
+    history = decoded_history(recording)
+    for call in history.undecodable:
+        yield from call.rows  # Unchanged, so that checks report it.
+    for accesses in grouped(history.accesses, attrgetter("key")).values():
+        yield from _Key(recording.info, accesses).rows()
 
 
 class _Key:
-    """The calls of one key, which it restates as those of a register."""
+    """The accesses of one key, which it restates as those of a register."""
 
-    def __init__(self, info: RunInfo, calls: list[Call], *, is_keyed: bool) -> None:
+    def __init__(self, info: RunInfo, accesses: list[Access]) -> None:
         self._info = info
-        self._calls = calls
-        self._is_keyed = is_keyed
-        self._changes = [call for call in calls if call.verb != "read" and call.outcome != "fail"]
-        self._deletes = [call for call in self._changes if call.verb == "delete"]
+        self._accesses = [_by_effect(info, access) for access in accesses]
+        self._changes = [each for each in self._accesses if each.verb != "read" and each.call.outcome != "fail"]
+        self._deletes = [each for each in self._changes if each.verb == "delete"]
         # No read can tell a written null from a deleted key, so beside deletes, both are the tombstone.
-        erasures = [*self._deletes, *filter(self._writes_null, self._changes)] if self._deletes else []
-        self._delete_sent_index = min((call.invoked.index for call in erasures), default=END_OF_TIME)
+        erasures = [*self._deletes, *filter(_writes_null, self._changes)] if self._deletes else []
+        self._delete_sent_index = min((each.call.invoked.index for each in erasures), default=END_OF_TIME)
         self._changed_index = min((call.last.index for call in self._proofs_of_change()), default=END_OF_TIME)
 
     def rows(self) -> Iterator[Operation]:
-        for call in self._calls:
-            if self._is_miss(call):
+        for access in self._accesses:
+            call = access.call
+            if _is_miss(access):
                 yield from self._rows_of_miss(call)
-            elif call.verb == "cas" and self._deletes:
-                yield from self._rows_of_cas(call)
-            elif call.verb == "delete" or (self._deletes and self._writes_null(call)):
-                yield from _as_write(call, call, call.outcome, self._with_key(TOMBSTONE))
+            elif access.verb == "cas" and self._deletes:
+                yield from self._rows_of_cas(access)
+            elif access.verb == "delete" or (self._deletes and _writes_null(access)):
+                yield from _as_write(call, call, call.outcome, self._with_key_of(call, TOMBSTONE))
             else:
                 yield from call.rows
 
     def _proofs_of_change(self) -> list[Call]:
         """Return the calls after which the key has certainly changed. Only a read proves that of a deferred write."""
-        proofs = [call for call in self._changes if call.outcome == "ok" and not call.is_deferred]
-        if any(call.is_deferred for call in self._changes):
-            reads = [call for call in self._calls if call.verb == "read" and call.outcome == "ok"]
-            proofs += [read for read in reads if not self._is_miss(read)]
+        changes = [each.call for each in self._changes]
+        proofs = [call for call in changes if call.outcome == "ok" and not call.is_deferred]
+        if any(call.is_deferred for call in changes):
+            proofs += [each.call for each in self._accesses if each.answer is not None]
         return proofs
-
-    def _is_miss(self, call: Call) -> bool:
-        if call.verb == "delete":
-            return call.outcome == "fail" and call.error == MISSING
-        return call.verb == "read" and call.outcome == "ok" and call.result == self._with_key(None)
 
     def _rows_of_miss(self, miss: Call) -> Iterator[Operation]:
         """Yield a read of null or of the tombstone. A miss that may show either proves nothing, and gets no rows."""
+        null = self._with_key_of(miss, None)
         if miss.last.index < self._delete_sent_index:
-            yield from _as_read(self._info, miss, self._with_key(None), self._with_key(None))
+            yield from _as_read(self._info, miss, null, null)
         elif self._changed_index < miss.invoked.index:
-            yield from _as_read(self._info, miss, self._with_key(None), self._with_key(TOMBSTONE))
+            yield from _as_read(self._info, miss, null, self._with_key_of(miss, TOMBSTONE))
 
-    def _rows_of_cas(self, cas: Call) -> Iterator[Operation]:
+    def _rows_of_cas(self, access: Access) -> Iterator[Operation]:
         """Yield a cas from null as a write. It may have found the tombstone too, so its condition proves nothing."""
-        match self._argument(cas):
+        cas = access.call
+        match access.argument:
             case [None, new]:
-                write = next((call for call in self._changes if call.verb == "write"), self._deletes[0])
-                for row in _as_write(cas, cas, cas.outcome, self._with_key(TOMBSTONE if new is None else new)):
-                    yield replace(row, f=write.invoked.f)
+                write = next((each for each in self._changes if each.verb == "write"), self._deletes[0])
+                argument = self._with_key_of(cas, TOMBSTONE if new is None else new)
+                for row in _as_write(cas, cas, cas.outcome, argument):
+                    yield replace(row, f=write.call.invoked.f)
             case [old, None]:
-                yield from _as_write(cas, cas, cas.outcome, self._with_key([old, TOMBSTONE]))
+                yield from _as_write(cas, cas, cas.outcome, self._with_key_of(cas, [old, TOMBSTONE]))
             case _:
                 yield from cas.rows
 
-    def _writes_null(self, call: Call) -> bool:
-        match call.verb, self._argument(call):
-            case ("write", None) | ("cas", [_, None]):
-                return True
-        return False
+    def _with_key_of(self, call: Call, value: object) -> object:
+        """Return a value in the declared form. The key of an `Access` will not do, because it is no longer JSON."""
+        assert self._info.semantics is not None, "only a declaration gives a data type"
+        if not self._info.semantics.is_keyed:
+            return value
+        key, _ = call.result if call.verb == "read" else call.invoked.value
+        return [key, value]
 
-    def _argument(self, call: Call) -> object:
-        return call.invoked.value[1] if self._is_keyed else call.invoked.value
 
-    def _with_key(self, value: object) -> object:
-        return [self._calls[0].invoked.value[0], value] if self._is_keyed else value
+def _by_effect(info: RunInfo, access: Access) -> Access:
+    return replace(access, call=by_effect(info, access.call)) if access.verb == "delete" else access
+
+
+def _is_miss(access: Access) -> bool:
+    if access.verb == "delete":
+        return access.call.outcome == "fail" and access.call.error == MISSING
+    return access.is_empty and access.answer is None
+
+
+def _writes_null(access: Access) -> bool:
+    return access.verb in ("write", "cas") and access.written is None
 
 
 # Records.

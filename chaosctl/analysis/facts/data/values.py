@@ -10,7 +10,7 @@ lists and objects as keys of dicts and as members of sets. `hashable` solves bot
     hashable("7") != hashable(7)
 """
 
-from collections.abc import Hashable
+from collections.abc import Hashable, Sequence
 from typing import Any
 
 import msgspec
@@ -42,7 +42,17 @@ def is_same_json(one: bytes, other: bytes) -> bool:
     return one == other or is_same(msgspec.json.decode(one), msgspec.json.decode(other))
 
 
-def hashable_set(values: list[Any]) -> set[Hashable]:
+def is_pair(value: object) -> bool:
+    """Return whether a value is a list of two, such as [key, value] or [old, new]."""
+    return isinstance(value, list | tuple) and len(value) == 2
+
+
+def is_integer(value: object) -> bool:
+    """Return whether a value is a whole number, such as 7 or 7.0. Python would take `true` for one too."""
+    return type(value) is int or (type(value) is float and value.is_integer())
+
+
+def hashable_set(values: Sequence[Any]) -> set[Hashable]:
     """Return the set of these values, each made `hashable`."""
     types = set(map(type, values))
     if types <= SELF_HASHING_TYPES:  # The usual case needs no Python call per element, and reads of sets are long.
@@ -58,12 +68,12 @@ def to_json(value: Any) -> str:
 class StrictValue:
     """Wraps a value so that it equals only the same wrapped value.
 
-    `hashable` wraps bools. A check can also wrap None, to get a null that differs from the plain one.
+    `hashable` wraps bools. A check can also wrap None or a constant, to get a value that no client can write.
     """
 
     __slots__ = ("value",)
 
-    def __init__(self, value: bool | None) -> None:  # noqa: FBT001 - a value, not a switch.
+    def __init__(self, value: object) -> None:
         self.value = value
 
     def __eq__(self, other: object) -> bool:

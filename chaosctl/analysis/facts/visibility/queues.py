@@ -10,12 +10,12 @@ or a poll returns only some of the messages, so an absent one is not always miss
 from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Hashable
+from operator import attrgetter
 
-from chaosctl.analysis.facts.data.empty_queues import shows_empty_queue
+from chaosctl.analysis.facts.data.decoding import Access, decoded_history
 from chaosctl.analysis.facts.data.log_messages import polled_logs, sent_messages
 from chaosctl.analysis.facts.data.values import hashable, hashable_set
 from chaosctl.analysis.facts.visibility.accesses import (
-    ONLY_KEY,
     Read,
     Visibility,
     Write,
@@ -24,13 +24,28 @@ from chaosctl.analysis.facts.visibility.accesses import (
     acknowledged_by_key,
 )
 from chaosctl.analysis.facts.visibility.deferred import date_effects, excuse_early_reads
-from chaosctl.recording.calls import calls_of, successful_calls
 from chaosctl.recording.recording import Recording
 from chaosctl.recording.records import BEFORE_FIRST_ROW
+from chaosctl.support.grouping import grouped
 from chaosctl.support.units import END_OF_TIME
 
 
 def compare_queue(recording: Recording) -> Visibility:
+    """Compare the dequeues of each queue with its enqueues. If one cannot be decoded, it might explain any other."""
+    history = decoded_history(recording)
+    accesses_by_key = {} if history.undecodable else grouped(history.accesses, attrgetter("key"))
+    visibility = Visibility([], [], lost=set(), reads_whole_keys=False)
+    for queue in map(_compare_one_queue, accesses_by_key.values()):
+        visibility.writes += queue.writes
+        visibility.reads += queue.reads
+        visibility.lost |= queue.lost
+        visibility.unverified |= queue.unverified
+    visibility.writes.sort(key=attrgetter("invocation_index"))
+    visibility.reads.sort(key=attrgetter("invocation_index"))
+    return visibility
+
+
+def _compare_one_queue(accesses: list[Access]) -> Visibility:
     """Compare the dequeues of a queue with its enqueues.
 
     A dequeue that finds nothing misses the messages that were waiting during all of it. A message is lost if it was
@@ -39,14 +54,18 @@ def compare_queue(recording: Recording) -> Visibility:
     A dequeue without an answer may have taken a message, and we do not know which. So each of them excuses one
     absent message, the oldest first, and the count of the others is a lower bound.
     """
-    writes = [Write(call, ONLY_KEY, hashable(call.invoked.value)) for call in successful_calls(recording, "enqueue")]
+    writes = []
     reads = []
-    for call in calls_of(recording, "dequeue"):
-        messages = [call.result] if call.outcome == "ok" and call.result is not None else []
-        if messages or shows_empty_queue(call, messages):
-            reads.append(Read(call, ONLY_KEY, messages))
-    dequeues = _Dequeues(recording, reads)
-    last_waiting = _mark_missed([read for read in reads if not read.values], writes, dequeues)
+    empty_reads = []
+    for access in accesses:
+        if access.verb == "enqueue" and access.call.outcome == "ok":
+            writes.append(Write(access.call, access.key, hashable(access.written)))
+        elif access.shown or access.is_empty:
+            reads.append(Read(access.call, access.key, access.shown))
+        if access.is_empty:
+            empty_reads.append(reads[-1])
+    dequeues = _Dequeues(accesses, reads)
+    last_waiting = _mark_missed(empty_reads, writes, dequeues)
     date_effects(writes, reads)
     excuse_early_reads(reads)
     for read in reads:
@@ -101,14 +120,18 @@ def _skipped_by_final_polls(reads: list[Read]) -> set[Write]:
 class _Dequeues:
     """When each message left a queue. All indexes are those of rows in the history."""
 
-    def __init__(self, recording: Recording, reads: list[Read]) -> None:
+    def __init__(self, accesses: list[Access], reads: list[Read]) -> None:
         self._first_index_by_message: dict[Hashable, int] = {}
         for read in reads:
             for message in read.values:
                 self._first_index_by_message.setdefault(hashable(message), read.invocation_index)
-        unanswered = [call for call in calls_of(recording, "dequeue") if call.outcome == "info"]
-        self._unanswered_indexes = [call.invoked.index for call in unanswered]
-        self.unanswered_count = len(unanswered)
+        self._unanswered_indexes: list[int] = []
+        """When each call without a response began, once for each message that it may have taken."""
+        for access in accesses:
+            if access.verb != "enqueue" and access.call.outcome == "info":
+                most_taken = len(accesses) if access.verb == "drain" else 1
+                self._unanswered_indexes += [access.call.invoked.index] * most_taken
+        self.unanswered_count = len(self._unanswered_indexes)
 
     def has_returned(self, write: Write) -> bool:
         return write.value in self._first_index_by_message
@@ -124,7 +147,7 @@ class _Dequeues:
 
 def _mark_missed(empty_reads: list[Read], writes: list[Write], dequeues: _Dequeues) -> list[Write]:
     """Set `missed` of the dequeues that found nothing. Return the messages that were waiting when the last began."""
-    acknowledged = acknowledged_by_key(writes)[ONLY_KEY]
+    acknowledged = sorted(writes, key=attrgetter("ack_index"))
     waiting: list[Write] = []
     previous_start = BEFORE_FIRST_ROW
     for read in empty_reads:

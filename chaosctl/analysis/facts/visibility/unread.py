@@ -7,13 +7,14 @@ The run cannot tell whether such an update of a single set or counter is lost, s
 
 from collections.abc import Iterable
 
-from chaosctl.analysis.facts.visibility.accesses import Write, semantics_of, unread_nodes
+from chaosctl.analysis.facts.data.undeclared import declaration_of
+from chaosctl.analysis.facts.visibility.accesses import Write, unread_nodes
 from chaosctl.recording.recording import Recording
 
 
 def held_by_unread_nodes(recording: Recording, writes: Iterable[Write]) -> set[Write]:
     """Return those of these updates of a single object that one of the `unread_nodes` has acknowledged."""
-    if semantics_of(recording).is_keyed:
+    if declaration_of(recording).is_keyed:
         return set()
     nodes = unread_nodes(recording)
     return {write for write in writes if write.call.outcome == "ok" and write.call.node in nodes}
