@@ -86,6 +86,16 @@ def test_an_older_run_with_siblings_still_has_them(tmp_path):
     assert declared["keeps_siblings"]
 
 
+@pytest.mark.parametrize(("options", "paging"), [({"follows_pages": True}, "next"), ({}, "none")])
+def test_a_service_of_format_3_keeps_what_it_declared_about_pages(tmp_path, options, paging):
+    declared = msgspec.to_builtins(flatten_info(make_run_info(subject_kind="service", workload_options=options)))
+    del declared["paging"]
+
+    migrate_document(tmp_path / "run.json", {"format": 3, "declared": declared})
+
+    assert declared["paging"] == paging
+
+
 # A user's pattern that has the options of a built-in one, in a class of its own.
 
 OWN_PATTERN = """

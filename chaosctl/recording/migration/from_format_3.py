@@ -11,7 +11,7 @@ def _add_paging(run: Table, _source: OldFile) -> None:
     info = run["declared"]
     if info.get("subject_kind") == "service":
         follows_pages = info["workload_options"].get("follows_pages")
-        info.setdefault("service", {}).setdefault("paging", PAGING_BY_OPTION[follows_pages])
+        info.setdefault("paging", PAGING_BY_OPTION[follows_pages])
 
 
 STEP: Step = {"run.json": _add_paging}
