@@ -319,7 +319,7 @@ restart_after = "100ms"
 
 @pytest.mark.thorough
 def test_an_offer_does_not_override_a_key_that_is_set_to_its_default(monkeypatch):
-    monkeypatch.setattr(load_workload("key-value"), "swarm", {"network.loss": ["5%"]})
+    monkeypatch.setattr(load_workload("key-value").Options, "swarm", {"network.loss": ["5%"]})
     text = 'name = "offers-loss"\nsystem.pattern = "single"'
     assert "network.loss" in offers_of(load(text, catalogue()))
 
