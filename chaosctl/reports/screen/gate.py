@@ -7,10 +7,11 @@
 
 from collections.abc import Iterator, Sequence
 
+from chaosctl.analysis.checks import describe_violation
 from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.findings.gravity import Gravity, gravity_of
 from chaosctl.recording.files.stored_run import StoredRun
-from chaosctl.recording.files.verdict_document import Verdict, VerdictDocument
+from chaosctl.recording.files.verdict_document import CheckResult, Verdict, VerdictDocument
 from chaosctl.reports.details.anomalies import failed_checks, found_anomalies, ruled_out_anomalies
 from chaosctl.reports.details.tables import unit_of
 from chaosctl.reports.screen.blocks import STRIP_CELLS, GateLine
@@ -21,7 +22,7 @@ from chaosctl.reports.wording.threshold_text import threshold_text
 from chaosctl.support.text import as_clause, printable, text_width
 
 MAX_RULED_OUT = 2
-MAX_DAMAGE_LINES = 2
+MAX_FAILED_LINES = 3
 
 NO_THRESHOLDS = GateLine(None, "no thresholds", "so downtime and latency have no limit")
 
@@ -31,7 +32,7 @@ def gate_of(run: StoredRun) -> list[GateLine]:
     verdict = run.verdict
     if verdict is None:
         return []
-    lines = [*_missing_failures(run, verdict), *_failed_checks(run), *_undecided_checks(verdict)]
+    lines = [*_missing_failures(run, verdict), *_failed_checks(run), *_undecided_checks(run, verdict)]
     for threshold in verdict.thresholds:
         value = measured_text(run, threshold.metric, threshold) or NOT_MEASURED
         value = join_nonempty(", ", value, excluded_clients_text(run, threshold))
@@ -49,40 +50,50 @@ def _missing_failures(run: StoredRun, verdict: VerdictDocument) -> Iterator[Gate
             yield GateLine(Verdict.FAIL, name, "passed, but the file expects it to fail")
 
 
-def _failed_checks(run: StoredRun) -> Iterator[GateLine]:
-    """Yield a line for each of the gravest checks that found something of its own, and one that names the others.
-
-    Beside damage, a violated invariant is quoted if it fits, because no other block tells it and it is often the cause.
-    """
+def _failed_checks(run: StoredRun) -> list[GateLine]:
+    """Return a line for each of the gravest checks, with what it found. Those that state a damage come first."""
     damage_by_check: dict[str, str] = {}
     for anomaly in found_anomalies(run):
         if anomaly.damage:
             damage_by_check.setdefault(anomaly.check, anomaly.text)
-    lines: list[GateLine] = []
-    others = []
+    lines = []
     for name, check in failed_checks(run).items():
         damage = "unhandled exception" if check.has_exception else damage_by_check.get(name)
-        claim = as_clause(check.claim)
-        fits = text_width(f"{INDENT}{name}{GAP}{claim}") <= COLUMNS
-        found = damage or (claim if lines and fits and gravity_of(check) is Gravity.INVARIANT else "")
-        if found and len(lines) < MAX_DAMAGE_LINES:
-            lines.append(GateLine(Verdict.FAIL, name, found))
-        else:
-            others.append(name)
-    yield from lines
-    yield from _line_of_checks(Verdict.FAIL, others, "also failed" if lines else "failed")
+        lines.append(GateLine(Verdict.FAIL, name, damage or _finding(run, name, check, is_first=not lines)))
+    lines[1:] = sorted(lines[1:], key=lambda line: line.name not in damage_by_check)
+    if len(lines) <= MAX_FAILED_LINES:
+        return lines
+    shown, others = lines[: MAX_FAILED_LINES - 1], lines[MAX_FAILED_LINES - 1 :]
+    return [*shown, GateLine(Verdict.FAIL, f"{len(others)} more checks", listed([line.name for line in others]))]
 
 
-def _undecided_checks(verdict: VerdictDocument) -> Iterator[GateLine]:
+def _finding(run: StoredRun, name: str, check: CheckResult, *, is_first: bool) -> str:
+    """Return what a check without any damage has found.
+
+    The answer has the claim of the first check. That of a further invariant is quoted if it fits, because no other
+    block tells it, and it is often the cause.
+    """
+    claim = as_clause(check.claim)
+    if claim and not is_first and gravity_of(check) is Gravity.INVARIANT and _fits(name, claim):
+        return claim
+    return describe_violation(name, run.recording.info.data_type) or claim or "this property was violated"
+
+
+def _undecided_checks(run: StoredRun, verdict: VerdictDocument) -> list[GateLine]:
     names = [name for name, check in verdict.checks.items() if check.result is Verdict.UNKNOWN]
-    yield from _line_of_checks(Verdict.UNKNOWN, names, "undecided")
+    if not names:
+        return []
+    if len(names) > 1:
+        return [GateLine(Verdict.UNKNOWN, f"{len(names)} undecided", listed(names))]
+    [name] = names
+    violation = describe_violation(name, run.recording.info.data_type)
+    question = f"unknown whether {violation}"
+    is_shown = violation and _fits(name, question)
+    return [GateLine(Verdict.UNKNOWN, name, question if is_shown else "this run could not decide it")]
 
 
-def _line_of_checks(result: Verdict, names: list[str], word: str) -> Iterator[GateLine]:
-    if len(names) == 1:
-        yield GateLine(result, names[0], word)
-    elif names:
-        yield GateLine(result, f"{len(names)} {word}", listed(names))
+def _fits(name: str, value: str) -> bool:
+    return text_width(f"{INDENT}{name}{GAP}{value}") <= COLUMNS
 
 
 def injected_line(kinds: Sequence[str]) -> GateLine:

@@ -43,6 +43,7 @@ from chaosctl.recording.recording import Recording
 class EventualLeader(Check):
     """After the grace period, there is exactly one leader."""
 
+    violation = "the run ended without a single leader"
     rank = Rank.PROGRESS
     timing = Timing.END_OF_RUN
     needs = (Declared("leader", lambda pattern: pattern.leader_event), CompleteRun())
@@ -90,6 +91,7 @@ class LeaderAgreement(Check):
     A service gets this check if its followers name the leader in their response to the `leader` request.
     """
 
+    violation = "nodes agreed on no running leader"
     rank = Rank.PROGRESS
     timing = Timing.END_OF_RUN
     needs = (NamedLeaders(), CompleteRun())

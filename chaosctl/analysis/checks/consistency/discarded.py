@@ -32,6 +32,7 @@ class NoResurrectedVersions(Check):
     Replicas report their versions of each key (`stored`), and the writes that they discard (`discarded`).
     """
 
+    violation = "an overwritten version came back"
     timing = Timing.GLOBAL_ORDER
     needs = (Sent(), Reportable("stored", "discarded"))
 

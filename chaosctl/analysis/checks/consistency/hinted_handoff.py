@@ -35,6 +35,7 @@ HANDOFF_MARGIN = 1.5
 class HintsDelivered(Check):
     """After the grace period, every hinted write for an unreachable replica has been handed off to it."""
 
+    violation = "a hinted write was never handed off"
     timing = Timing.END_OF_RUN
     needs = (MessageLog(), CompleteRun())
 

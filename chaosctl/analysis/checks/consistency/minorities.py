@@ -56,6 +56,7 @@ class NoMinorityProgress(Check):
     reported as not applicable.
     """
 
+    violation = "the minority completed requests"
     timing = Timing.TRUE_TIMES  # It compares requests with the periods of partitions and leases.
     is_decided_by_prefix = True
     needs = (_MinorityHasClients(),)

@@ -41,6 +41,7 @@ class NoResurrection(Check):
     A threshold on `lost-writes` accepts a record that came back only if it counts the delete as a lost write.
     """
 
+    violation = "deleted data came back"
     anomaly = Anomaly("resurrected data", is_main=False)
     rank = Rank.DATA
     timing = Timing.END_OF_RUN

@@ -131,6 +131,7 @@ class ReadYourWrites(SessionGuarantee):
     The usual cause of a violation is a read from a replica that lags behind.
     """
 
+    violation = "a client missed its own write"
     anomaly = Anomaly("read-your-writes violation", is_main=False)
     guarantee_text = "every process read its own writes"
     damage_text = "in violation of read-your-writes"
@@ -151,6 +152,7 @@ class MonotonicReads(SessionGuarantee):
     If 2 has replaced 1, a client that has read 2 must not read 1 afterwards. Another client still may.
     """
 
+    violation = "a client's reads went back in time"
     anomaly = Anomaly("non-monotonic read", is_main=False)
     guarantee_text = "no process read anything older than before"
     damage_text = "in violation of monotonic reads"
@@ -187,6 +189,7 @@ class MonotonicReads(SessionGuarantee):
 class MonotonicWrites(SessionGuarantee):
     """A client that observes a write also observes the same writer's earlier writes."""
 
+    violation = "writes were seen out of order"
     guarantee_text = "every process's writes were seen in its order"
     damage_text = "with one client's writes out of order"
 
@@ -203,6 +206,7 @@ class WritesFollowReads(SessionGuarantee):
     For example, a client reads a question and then posts a reply. Any client that sees the reply must see the question.
     """
 
+    violation = "a write was seen before its cause"
     guarantee_text = "every write was seen after what its writer had read"
     damage_text = "with a write, but without what its writer had read"
 

@@ -34,6 +34,7 @@ class StaysReadable(Check):
     The usual causes of a violation are a renamed column, and a value or a format that only the other version knows.
     """
 
+    violation = "records became unreadable"
     anomaly = Anomaly("record unreadable", is_main=False)
     rank = Rank.DATA
     timing = Timing.TRUE_TIMES

@@ -35,6 +35,7 @@ class FieldsKept(Check):
     The usual causes of a violation are a migration that damages a column, and an update that resets what it omits.
     """
 
+    violation = "a field lost its written value"
     anomaly = Anomaly("field changed", is_main=False)
     rank = Rank.DATA
     timing = Timing.GLOBAL_ORDER

@@ -27,6 +27,7 @@ class CompareAndSet(Check):
     lock, and a timestamp that is too coarse to change with each update.
     """
 
+    violation = "two updates of one version took effect"
     anomaly = Anomaly("lost update", is_main=False)
     rank = Rank.DATA
     timing = Timing.GLOBAL_ORDER

@@ -268,6 +268,7 @@ class ListMatchesReads(Check):
     the order of creation, and skips a record between two that it shows.
     """
 
+    violation = "the list differed from the records"
     anomaly = Anomaly("wrong list", is_main=False)
     rank = Rank.DATA
     timing = Timing.END_OF_RUN

@@ -46,6 +46,7 @@ class MajorityAvailable(Check):
     attempt counts.
     """
 
+    violation = "a healthy majority was unavailable"
     rank = Rank.PROGRESS
     timing = Timing.TRUE_TIMES
     needs = (RealPrograms(),)

@@ -37,6 +37,7 @@ class RollsOut(Check):
     Silence, and the statuses 429, 502, 503 and 504, are left to `progress` and count as downtime.
     """
 
+    violation = "a stage of the release broke"
     timing = Timing.END_OF_RUN
     needs = ()
 

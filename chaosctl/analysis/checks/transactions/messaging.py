@@ -65,6 +65,7 @@ class NoStuckMessages(Check):
     A message becomes a dead letter after `max_attempts` failed deliveries. An operator can have it redelivered.
     """
 
+    violation = "a message was stuck at the end"
     rank = Rank.PROGRESS
     # The only violation is a message that was delivered too often, which shows in its node's own events. All other
     # findings are only overdue, so they do not affect the timing.
@@ -107,6 +108,7 @@ class NoStuckMessages(Check):
 class NoLostMessages(Check):
     """Every message that the message broker acknowledged reaches its consumer."""
 
+    violation = "a message never reached its consumer"
     anomaly = Anomaly("message lost", counted_as=("lost-writes",), is_main=False)
     rank = Rank.DATA
     permanent_damage = PermanentDamage.LOST_MESSAGE

@@ -71,6 +71,7 @@ class NoFracturedReadsPerNode(Check):
     committed after the response.
     """
 
+    violation = "an audit saw wrong balances"
     timing = Timing.NODE_ORDER  # It compares an audit only with the commits of the same node.
     needs = (Succeeded("audit"), Reported("committed"))
 
@@ -97,6 +98,7 @@ class NoFracturedReadsPerNode(Check):
 class NoOverdraft(Check):
     """No account balance is ever below zero."""
 
+    violation = "a balance fell below zero"
     anomaly = Anomaly("account overdrawn", is_main=False)
     rank = Rank.DATA
     timing = Timing.NODE_ORDER

@@ -72,6 +72,7 @@ class ResponseMatchesOutcome(Check):
     received. If a service has only accepted transfers, with status 202, it gets `recovery_timeout` to carry them out.
     """
 
+    violation = "a response contradicted the outcome"
     anomaly = Anomaly("incorrect response", is_main=False)
     timing = Timing.NODE_ORDER
     needs = (OfDataType("bank", "order"), Sent(), CompleteRun())

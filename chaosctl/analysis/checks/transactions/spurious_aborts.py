@@ -53,6 +53,7 @@ class NoSpuriousAborts(Check):
     client got no response.
     """
 
+    violation = "a valid request was rejected"
     timing = Timing.GLOBAL_ORDER  # A transaction on another node may have ended before the request.
     needs = (Sent("transfer", "buy"), Reportable("decided"))
 

@@ -36,6 +36,7 @@ class ValidTransitions(Check):
     The pattern declares the order (`states`). An earlier state may reappear if a disk lost the later one.
     """
 
+    violation = "a transaction made an illegal step"
     timing = Timing.NODE_ORDER
     needs = (Declared("order of states", lambda pattern: pattern.states),)
 
