@@ -18,6 +18,7 @@ from typing import NamedTuple
 from chaosctl.experiment.suggestions import unknown_name_text
 from chaosctl.experiment.values import TomlTable, duration_text
 from chaosctl.support.errors import BadInput
+from chaosctl.support.units import duration_words
 
 NEMESES = ("pause", "kill", "partition")
 """In the order in which their faults happen."""
@@ -99,7 +100,7 @@ def schedule_faults(faults: list[UntimedFault], slot_s: float, time_limit_s: flo
     if round_s > available_s:
         names = ", ".join(fault.table["name"] for fault in faults)
         raise BadInput(
-            f"--nemesis-interval: {names} take {duration_text(slot_s)} each,"
+            f"--nemesis-interval: {names} take {duration_words(slot_s)} each,"
             f" with pauses of the same length. Use --time-limit {round_s:g} or more."
         )
 

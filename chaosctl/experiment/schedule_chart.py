@@ -18,8 +18,9 @@ from chaosctl.experiment.fault_table import FaultTable
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.toml.dump import as_written
 from chaosctl.experiment.validation.fault_order import start_times
-from chaosctl.experiment.values import Range, duration_text, toml_assignments
+from chaosctl.experiment.values import Range, toml_assignments
 from chaosctl.support.text import align_left, can_encode, plural, text_width, truncate, wrap_words
+from chaosctl.support.units import duration_words
 
 MAX_REPETITIONS = 50_000
 """Later repetitions of a fault are not drawn. This is enough for an hour with ten faults a second."""
@@ -104,9 +105,9 @@ def _caption(experiment: Experiment, longest_s: float) -> str:
         counts["client"] = workload.clients
     size = ", ".join(f"{count} {plural(count, noun)}" for noun, count in counts.items())
 
-    duration = duration_text(experiment.duration)
+    duration = duration_words(experiment.duration)
     if longest_s > experiment.duration:
-        duration += f" to about {ceil(longest_s / 60)}m, depending on how fast the system fails over and recovers"
+        duration += f" to about {ceil(longest_s / 60)} min, depending on how fast the system fails over and recovers"
     return f"{experiment.name}: {subject} on {size}, workload for {duration}"
 
 
@@ -119,7 +120,7 @@ def _axis(scale: _Scale, glyphs: Glyphs) -> list[str]:
         column = round(tick * (scale.width - 1) / AXIS_INTERVALS)
         line[column] = glyphs.tick
 
-        text = duration_text(round(scale.duration_s * tick / AXIS_INTERVALS, 6))
+        text = duration_words(scale.duration_s * tick / AXIS_INTERVALS, digits=4)
         centred_start = max(0, column - len(text) // 2)
         start = min(centred_start, scale.width - len(text))
         stop = start + len(text)

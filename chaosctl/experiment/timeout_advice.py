@@ -17,6 +17,7 @@ from chaosctl.experiment.round_trips import factor_for
 from chaosctl.experiment.timeouts import MAX_NODE_ROUND_TRIP_S, Timeouts, TimeSetting
 from chaosctl.experiment.values import duration_text
 from chaosctl.node.pattern import Pattern, RequestTimeout
+from chaosctl.support.units import duration_words
 
 ROUND_TRIPS_PER_OPERATION = 4
 """How many round trips a client's timeout must cover: to its node, to the leader, and two phases of the protocol."""
@@ -83,7 +84,7 @@ class TimeoutAdvice:
         """Return the `warning` for a real server whose nodes give up on each other after this time."""
         if failure_timeout_s > self._round_trips.between_nodes.seconds:
             return ""
-        timeout = f"The server's timeout of {duration_text(failure_timeout_s)}"
+        timeout = f"The server's timeout of {duration_words(failure_timeout_s)}"
         round_trip = self._round_trips.between_nodes.text
         return f"{timeout} expires within {round_trip}. Elections over such a slow link may fail."
 

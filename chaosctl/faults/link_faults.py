@@ -34,7 +34,7 @@ from chaosctl.experiment.targets import TargetField, target_names
 from chaosctl.experiment.toml.positions import KeyPath
 from chaosctl.experiment.validation.faults import check_end, check_message_filter, check_when
 from chaosctl.experiment.validation.scope import Scope
-from chaosctl.experiment.values import Duration, DurationRange, Range, Share, duration_text
+from chaosctl.experiment.values import Duration, DurationRange, Range, Share
 from chaosctl.faults.control import Control
 from chaosctl.faults.fault import Fault, chosen_nodes
 from chaosctl.faults.hit import Hit
@@ -51,8 +51,7 @@ from chaosctl.faults.network.network import TCP_DATA
 from chaosctl.faults.occurrence import Occurrence
 from chaosctl.faults.targets import is_leader_missing, sort_nodes
 from chaosctl.faults.wording import Names, name_nodes
-from chaosctl.support.text import space_units
-from chaosctl.support.units import NS_PER_S, to_ns
+from chaosctl.support.units import NS_PER_S, duration_words, to_ns
 
 MAX_BURST_NS = 10 * NS_PER_S
 """The longest time that a burst of resets (`Reset.burst`) lasts, even if it has resets left.
@@ -408,18 +407,18 @@ class Delay(LinkFault):
     def effect_phrase(self) -> str:
         match self.amount, self.latency:
             case Range(low, high), _:
-                delay = duration_text(low) if low == high else f"{duration_text(low)} to {duration_text(high)}"
+                delay = duration_words(low) if low == high else f"{duration_words(low)} to {duration_words(high)}"
             case _, Uniform(min=low, max=high):
-                delay = f"{duration_text(low)} to {duration_text(high)}"
+                delay = f"{duration_words(low)} to {duration_words(high)}"
             case _, Constant(mean=mean):
-                delay = duration_text(mean)
+                delay = duration_words(mean)
             case _, Exponential(mean=mean):
-                delay = f"{duration_text(mean)} on average"
+                delay = f"{duration_words(mean)} on average"
             case _, Lognormal(median=median):
-                delay = f"a median of {duration_text(median)}"
+                delay = f"a median of {duration_words(median)}"
             case _:
                 return "held back"
-        return f"delayed by {space_units(delay)}"
+        return f"delayed by {delay}"
 
     def remark(self, hit: Hit, label: str) -> str:
         return "held" if self.holds_messages() else "delayed"

@@ -16,11 +16,11 @@ from chaosctl.experiment.pattern_model import PatternExperiment
 from chaosctl.experiment.timeouts import MAX_EXPIRIES
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.positions import KeyPath
-from chaosctl.experiment.values import duration_text
 from chaosctl.node.pattern import Interval, Pause, Retry, Timeout
 from chaosctl.runner.catalogue import load_workload
 from chaosctl.runner.plan import Plan, script_errors
 from chaosctl.runner.subjects import subject_of
+from chaosctl.support.units import duration_words
 
 
 def check_plan(experiment: Experiment, diagnostics: Diagnostics) -> None:
@@ -143,4 +143,4 @@ def _largest_written(value_by_path: dict[KeyPath, float], diagnostics: Diagnosti
 
 
 def _excess_text(seconds: float) -> str:
-    return f"{seconds / 3600:,.1f}h, but the limit of a derived time is {duration_text(MAX_DERIVED_S)}."
+    return f"{seconds / 3600:,.1f} h, but the limit of a derived time is {duration_words(MAX_DERIVED_S)}."

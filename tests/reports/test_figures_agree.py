@@ -204,7 +204,7 @@ def test_lost_writes_that_are_not_proven_have_their_stored_bounds(simulated):
     """)
     lost, table = run.metrics.find("lost-writes"), metric_table(run, show_all=True)
     assert (lost.value, lost.is_lower_bound) == (0, True)
-    assert {name: cells[-1] for name, *cells in table.rows}["lost-writes"] == "≥ 0"
+    assert {name: cells[-1] for name, *cells in table.rows}["lost-writes"] == "unknown"
     assert any(str(lost.extra["at_most"]) in note for note in table.notes if "lost-writes" in note)
 
 

@@ -97,7 +97,7 @@ def gaps_of_ineffective_faults(recording: Recording) -> Iterator[CoverageGap]:
             yield _missed_start(recording, history)
         elif gap := _missed_effect(recording, history, needs_disk_calls=name in disk_faults):
             yield gap
-    yield from _unseen_at_leader(recording)
+    yield from gaps_of_unseen_faults(recording)
     yield from _missing_ballot(recording)
 
 
@@ -110,7 +110,7 @@ def unreported_missed_starts(recording: Recording, reasons: Container[str]) -> l
     return [row for row in rows if f"{NOT_STARTED}/{row.name}" not in reported]
 
 
-def _unseen_at_leader(recording: Recording) -> Iterator[CoverageGap]:
+def gaps_of_unseen_faults(recording: Recording) -> Iterator[CoverageGap]:
     """Yield a reason for each command that was aimed at the leader, and changed nothing in any of its occurrences."""
     unseen = {fault.row.occurrence for fault in unseen_faults(recording)}
     if not unseen:

@@ -28,7 +28,7 @@ from chaosctl.recording.spans import merge_spans
 from chaosctl.reports.details.anomalies import found_anomalies
 from chaosctl.reports.wording.formatting import PHASE_LABELS
 from chaosctl.support.text import printable
-from chaosctl.support.units import END_OF_TIME
+from chaosctl.support.units import END_OF_TIME, duration_words
 
 NOTABLE_SHARE = 0.005
 MIN_NOTABLE_COUNT = 5
@@ -119,7 +119,7 @@ def costly_default(run: StoredRun) -> str:
             # Without a rate, availability is a share of time, so even a few long waits can decide it.
             is_frequent = late.operations >= MIN_NOTABLE_COUNT or run.recording.info.load.is_closed_loop
             if late.option == main.option and is_frequent and late.share >= NOTABLE_SHARE:
-                length = _duration(late.option_seconds or late.seconds or 0)
+                length = duration_words(late.option_seconds or late.seconds or 0)
                 return f"{late.operations} requests hit the default {printable(late.option)}, {length}"
     return ""
 
@@ -170,16 +170,12 @@ def _time(reason: FailureReason) -> str:
     """
     waited_s = reason.seconds or 0.0
     value_s = waited_s if reason.option_seconds is None else reason.option_seconds
-    setting = f"`{printable(reason.option)}`, {_duration(value_s)}"
+    setting = f"`{printable(reason.option)}`, {duration_words(value_s)}"
     if reason.is_default:
         setting += " (default)"
     if isclose(waited_s, value_s):
         return setting
-    return f"{_duration(waited_s)}, derived from {setting}"
-
-
-def _duration(seconds: float) -> str:
-    return f"{seconds:g} s" if seconds >= 1 else f"{seconds * 1000:g} ms"
+    return f"{duration_words(waited_s)}, derived from {setting}"
 
 
 def _share_text(share: float) -> str:

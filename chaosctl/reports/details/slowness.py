@@ -2,7 +2,7 @@
 
 For example:
 
-    Latency stayed high after the faults: p50 rose from 2.5 ms to 352 ms.
+    Latency stayed high: its median was 2.5 ms before the faults, and 352 ms at the end.
 """
 
 from collections.abc import Iterator, Sequence
@@ -10,7 +10,8 @@ from operator import attrgetter
 from statistics import median
 
 from chaosctl.analysis.facts.run.phases import AFTER, BEFORE
-from chaosctl.analysis.metrics.demand import demand_of
+from chaosctl.analysis.metrics.demand import Slice, demand_of
+from chaosctl.analysis.metrics.latencies import latencies_by_slice
 from chaosctl.recording.calls import Call
 from chaosctl.recording.recording import Recording
 from chaosctl.reports.wording.numbers import value_text
@@ -44,9 +45,9 @@ def lasting_slowness(recording: Recording, *, is_disturbed: bool) -> Iterator[st
     for node in ("", *recording.info.nodes):
         by_phase = grouped(by_node[node], lambda call: demand.phases.phase_at(call.due_ns))
         before, after = by_phase[BEFORE], by_phase[AFTER]
-        if min(len(before), len(after)) < MIN_RESPONSES:
+        usual_ns = _p50_before_ns(recording, node)
+        if min(len(before), len(after)) < MIN_RESPONSES or usual_ns is None:
             continue
-        usual_ns = _median_ns(before)
         slow_ns = max(rise * usual_ns, usual_ns + MIN_RISE_NS)
         last_count = max(MIN_RESPONSES, int(LAST_SHARE * len(after)))
         last = after[-last_count:]
@@ -55,8 +56,15 @@ def lasting_slowness(recording: Recording, *, is_disturbed: bool) -> Iterator[st
             end = value_text(_median_ns(last) / NS_PER_MS, "ms")
             usual = value_text(usual_ns / NS_PER_MS, "ms")
             where = f" at {node}" if node else ""
-            yield f"Latency{where} stayed high after the faults: p50 rose from {usual} to {end}."
+            yield f"Latency{where} stayed high: its median was {usual} before the faults, and {end} at the end."
             return
+
+
+def _p50_before_ns(recording: Recording, node: str) -> float | None:
+    """Return the metric `latency-p50` before the faults, so that the sentence agrees with the table above it."""
+    latencies = latencies_by_slice(recording).get(Slice(BEFORE, node=node))
+    percentile = latencies.percentile(50) if latencies else None
+    return percentile.latency_ns if percentile else None
 
 
 def _median_ns(calls: Sequence[Call]) -> float:

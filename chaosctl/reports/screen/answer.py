@@ -256,7 +256,7 @@ def _tolerated_clause(run: StoredRun) -> str:
     doubt = ", and a lost write could have gone unnoticed" if may_hide_loss(run) else ""
     if promises := run.recording.info.contract.promises:
         return f'the promise "{", ".join(promises)}" was kept: {clause}, which it allows{doubt}'
-    return f"every check passed: {clause}, which none forbids{doubt}"
+    return f"every check passed: {clause}, which the checks allow{doubt}"
 
 
 def _damage_clause(damage: Damage) -> str:

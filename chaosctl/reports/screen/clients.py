@@ -40,7 +40,7 @@ from chaosctl.reports.screen.values import measured_text
 from chaosctl.reports.timeline.outage_words import kinds_text, outage_text
 from chaosctl.reports.wording.formatting import join_nonempty
 from chaosctl.support.text import plural
-from chaosctl.support.units import NS_PER_S
+from chaosctl.support.units import NS_PER_S, duration_words
 
 LATENCY_RISE = 2
 """The answer mentions a latency that is this many times as high during faults as before them."""
@@ -105,9 +105,15 @@ def _failures_clause(run: StoredRun) -> str:
     calls = counted_requests(run)
     clause = failures_text(calls)
     # The availability leaves the grace period out, so a count with it looks better.
-    if clause and len(calls) > len(demand_of(run.recording).calls_of(Slice())):
-        return f"{clause}, counting the grace period"
+    if clause and _shows_availability(run) and len(calls) > len(demand_of(run.recording).calls_of(Slice())):
+        grace_s = (run.recording.info.end_ns - run.recording.info.load_end_ns) / NS_PER_S
+        return f"{clause} in the run and the {duration_words(grace_s, digits=2)} after it"
     return clause
+
+
+def _shows_availability(run: StoredRun) -> bool:
+    """After a failed check, steps take the place of the table."""
+    return not failed_checks(run) or any(threshold.metric == "availability" for threshold in run.thresholds)
 
 
 def _waited_remark(recording: Recording) -> str:

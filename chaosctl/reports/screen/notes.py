@@ -20,7 +20,7 @@ from chaosctl.analysis.findings.gravity import Gravity, gravity_of
 from chaosctl.analysis.findings.shown_outages import length_of, listed_outages, longest_outage
 from chaosctl.analysis.metrics.demand import demand_of
 from chaosctl.analysis.metrics.outages import outages_of
-from chaosctl.analysis.verdict.fault_effects import UNSEEN, unreported_missed_starts
+from chaosctl.analysis.verdict.fault_effects import gaps_of_unseen_faults, unreported_missed_starts
 from chaosctl.analysis.verdict.leftover_faults import leftover_faults
 from chaosctl.experiment.suggestions import join_names
 from chaosctl.recording.event_types.runner import FaultLengthened, PowerNotCut, QuickPlan, RateChosen, ScenarioLearned
@@ -56,8 +56,8 @@ from chaosctl.reports.timeline.outage_words import outage_text
 from chaosctl.reports.wording.formatting import CLIENT_KINDS
 from chaosctl.reports.wording.numbers import value_text
 from chaosctl.support.grouping import first_of_each
-from chaosctl.support.text import as_clause, join_sentences, printable
-from chaosctl.support.units import NS_PER_S, to_ns
+from chaosctl.support.text import as_clause, join_sentences, plural, printable
+from chaosctl.support.units import NS_PER_S, duration_words, to_ns
 
 LINE_CHARS = 68
 """The room for a note beside the longest label."""
@@ -104,7 +104,7 @@ def _labelled(label: str, texts: Iterable[str]) -> list[NoteLine]:
 
 def _missing_effect(run: StoredRun, verdict: VerdictDocument) -> str:
     """Return during which commands nothing changed, unless the answer says so, or a failed check denies it."""
-    if failed_checks(run) or verdict.cause.startswith(f"{UNSEEN}/"):
+    if failed_checks(run) or any(gap.cause == verdict.cause for gap in gaps_of_unseen_faults(run.recording)):
         return ""
     return missing_effect(run.recording)
 
@@ -144,7 +144,7 @@ def _notes_on_verdict(run: StoredRun, verdict: VerdictDocument) -> list[NoteLine
 def _member_changes(recording: Recording) -> list[str]:
     """Return which changes of the members were committed. The strip shows only that an operator asked for them."""
     changes = committed_changes(recording)
-    return [", ".join(f"{each.node} is {'added' if each.command == 'add' else 'removed'}" for each in changes)]
+    return [", ".join(f"{each.node} was {'added' if each.command == 'add' else 'removed'}" for each in changes)]
 
 
 def _adaptations(recording: Recording) -> Iterator[str]:
@@ -175,7 +175,8 @@ def _adaptations(recording: Recording) -> Iterator[str]:
         if has_end and period.is_cut_short and not period.row.stall_ns:  # A task stalls for its whole time anyway.
             cut_short.append(period)
     if cut_short and recording.complete and not early_stop(recording):  # The answer tells of such a stop.
-        yield f"{quoted_names(cut_short)} cut short at {info.load_end_ns / NS_PER_S:.4g} s, because the run was over"
+        end = duration_words(info.load_end_ns / NS_PER_S, digits=4)
+        yield f"{quoted_names(cut_short)} cut short at {end}, because the run was over"
 
 
 def _late_faults(recording: Recording) -> Iterator[str]:
@@ -261,7 +262,9 @@ def _one_line_of(names: list[str], max_chars: int = LINE_CHARS) -> str:
 def _further_causes(run: StoredRun, verdict: VerdictDocument) -> Iterator[str]:
     """Yield the waivers and the defaults that have shaped the result."""
     if verdict.waived:
-        yield f"Waived {', '.join(verdict.waived)}: {next(iter(verdict.waived.values()))}."
+        checks = f"{plural(len(verdict.waived), 'check')} {join_names(list(verdict.waived))}"
+        verb = "does" if len(verdict.waived) == 1 else "do"
+        yield f"The {checks} {verb} not count: {next(iter(verdict.waived.values()))}."
     if any(gravity_of(check) is Gravity.LOST_DATA for check in failed_checks(run).values()):
         crashes = [row for row in run.recording.faults if row.is_crash_start]
         for name, why in run.recording.info.service.forgetful_servers.items():

@@ -24,7 +24,7 @@ from chaosctl.faults.node_faults import Crash
 from chaosctl.faults.wording import name_nodes
 from chaosctl.recording.calls import Call, calls_of
 from chaosctl.recording.event_types.consensus import CommandRejected
-from chaosctl.recording.event_types.runner import Died, Killed, LimitReached, PastNetwork, Problem, StepRepeated
+from chaosctl.recording.event_types.runner import Exited, Killed, LimitReached, PastNetwork, Problem, StepRepeated
 from chaosctl.recording.events import events_of
 from chaosctl.recording.files.folder import read_log_tail, safe_join
 from chaosctl.recording.files.node_logs import LOG_DELAY_NS, has_timed_logs
@@ -100,17 +100,26 @@ def _problem_count(run: StoredRun, problem: Problem) -> int:
 
 def _failed_requests(run: StoredRun) -> str:
     """Return how many requests failed before any fault, and with which error."""
-    calls = failures_without_fault(run.recording)
+    calls = _calls_failed_without_fault(run.recording)
     if not calls:
         return ""
-    counted = {call.invoked.index for call in demand_of(run.recording).calls}
-    under_load = [call for call in calls if call.invoked.index in counted]
+    under_load = _under_load(run.recording, calls)
     when = "without a fault" if under_load else "at startup"
-    calls = under_load or calls
     text = f"{count_text(len(calls), 'request')} failed {when}: {shorten(_main_error(run, calls), MAX_QUOTE_CHARS)}"
     if under_load and all(call.last.retry_after for call in under_load):
         return f"{text}. Lower {load_key(run.recording)}."
     return text
+
+
+def _calls_failed_without_fault(recording: Recording) -> list[Call]:
+    """Return those under load, or else those at startup."""
+    calls = failures_without_fault(recording)
+    return _under_load(recording, calls) or list(calls)
+
+
+def _under_load(recording: Recording, calls: Sequence[Call]) -> list[Call]:
+    counted = {call.invoked.index for call in demand_of(recording).calls}
+    return [call for call in calls if call.invoked.index in counted]
 
 
 def _main_error(run: StoredRun, calls: Sequence[Call]) -> str:
@@ -145,12 +154,13 @@ def logged_error(run: StoredRun) -> str:
     error = new_error_of(run)
     if error is None:
         return ""
-    quote = shorten(error.text, MAX_QUOTE_CHARS)
-    exits = (event.why for event in events_of(run.recording, Died))
-    if any(quote in text for text in (_failed_requests(run), *exits)):
+    quoted = [event.error for event in events_of(run.recording, Exited) if not event.expected]
+    if calls := _calls_failed_without_fault(run.recording):
+        quoted.append(_main_error(run, calls))
+    if any(error.text in other for other in quoted if other):  # Both are the program's words, and one may be longer.
         return ""
     times = f"{error.times:,} times" if error.times > 1 else ""
-    return f"{join_nonempty(', ', name_nodes(error.nodes), times)}: {quote}"
+    return f"{join_nonempty(', ', name_nodes(error.nodes), times)}: {shorten(error.text, MAX_QUOTE_CHARS)}"
 
 
 def _error_of_a_suspect(run: StoredRun, verdict: VerdictDocument) -> str:

@@ -2,6 +2,7 @@
 
     52 %   99.8 %   6.2 ms   0.23 s    the value, with about as many digits as a reader can use
     ≥ 1.50 s                           a lower bound, such as the length of an outage that never ended
+    unknown                            in place of "≥ 0"
     timed out                          in place of a latency that would tell only how long the timeout is
     < 0.05 s                           an upper bound: no outage was seen, but a shorter one could have been missed
     4.87–5.08 s                        both bounds, rounded outwards
@@ -31,7 +32,9 @@ def value_text(value: float, unit: str, limits: Collection[float] = ()) -> str:
 
 
 def at_least_text(value: float, unit: str, limits: Collection[float] = ()) -> str:
-    """Return a lower bound."""
+    """Return a lower bound. One of 0 says nothing, and would read as a measured 0."""
+    if not value:
+        return "an unknown time" if unit in ("s", "ms") else "unknown"
     # "≥ 1000 ms" allows for more than a limit of 1000 ms, so more digits are needed only if it fell below a limit.
     digits = _digits(value, unit, (), math.floor)
     scale = 100 if unit == "share" else 1

@@ -5,9 +5,10 @@ import re
 import pytest
 from msgspec.structs import replace
 
-from chaosctl.analysis.checks import load_check
+from chaosctl.analysis.checks import CLASSES, CLASSES_BY_DATA_TYPE, load_check
 from chaosctl.reports.details.anomalies import failed_checks, found_anomalies
 from chaosctl.reports.screen.of_run import screen_of
+from chaosctl.support import registry
 from tests.analysis.metrics.run_builder import MS, RunBuilder
 
 SERVICE = {"pattern": "", "end_ms": 5000, "leader_event": None, "subject_kind": "service"}
@@ -27,19 +28,20 @@ def judged(store):
 
 
 @pytest.mark.thorough
-def test_a_failure_says_that_its_count_of_requests_includes_the_grace_period(simulated):
+def test_a_count_of_requests_beside_an_availability_says_that_it_covers_more_time(simulated):
     run = simulated("""
         seed = 1
         duration = "1500ms"
         grace = "500ms"
         workload.rate = 50
         system.pattern = "single"
+        expect.thresholds = ["availability > 10%"]
         faults = [{ kind = "crash", target = "n1", at = "1s", duration = "100ms", disk = "wipe" }]
     """)
     counted = re.search(r"\d+ of (\d+) requests (.*)", screen_of(run).answer)
     assert failed_checks(run)
     assert int(counted[1]) > 50 * 1.5
-    assert "grace period" in counted[2]
+    assert "500 ms" in counted[2]
 
 
 def test_an_invariant_that_failed_beside_damage_is_told_with_its_reason(store):
@@ -94,3 +96,22 @@ def test_writes_that_their_node_still_has_are_told_from_those_that_are_gone(judg
 
     assert damage.amount == 2
     assert (damage.effect == "lost") == is_gone
+
+
+def test_the_row_of_every_built_in_check_says_what_its_failure_means():
+    """The words are the check's own, and not those of a base class, and they fit beside its name."""
+    for classes in (CLASSES, *CLASSES_BY_DATA_TYPE.values()):
+        for name, reference in classes.items():
+            violation = vars(registry.load(reference)).get("violation", "")
+            assert len(violation.split()) >= 3, name
+            assert len(f"✗ {name}  {violation}") <= 80, name
+
+
+@pytest.mark.parametrize("count", [1, 3, 4])
+def test_each_failed_check_has_a_finding_or_is_named_with_the_others(store, count):
+    names = ["no-minority-progress", "leader-agreement", "snapshot-isolation", "own.py"][-count:]
+    checks = {name: {"result": "fail", "rank": 2, "claim": f"Something broke {name}."} for name in names}
+    gate = screen_of(store(RunBuilder().call(0, 1), {"verdict": "fail", "why": "", "checks": checks})).gate
+    for name in names:
+        [line] = [line for line in gate if line.name == name or name in line.value.split(", ")]
+        assert line.name != name or len(line.value.split()) >= 3

@@ -217,7 +217,7 @@ def test_validate_gives_the_duration_of_the_plan_as_a_range(capsys):
     plan(STORE, "none")
     with pytest.raises(typer.Exit):
         validate(["planted.toml"], overrides=[*ONLY_CRASHES, "recovery_timeout=10m"])
-    assert "workload for 3.8s to about 31m" in " ".join(capsys.readouterr().out.split())  # Three recoveries.
+    assert "workload for 3.8 s to about 31 min" in " ".join(capsys.readouterr().out.split())  # Three recoveries.
 
 
 @pytest.mark.thorough
