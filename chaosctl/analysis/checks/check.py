@@ -81,7 +81,7 @@ class Check(ABC):
 
     needs: tuple[Need, ...]
     """What the recording must have. Otherwise the result is unknown, and `judge` is not called."""
-    violation: str
+    violation: str = ""
     """What any failure means, as a short clause such as "a term had two leaders". A check's row on the screen has it.
 
     A user's check needs none, because its row has its claim.
