@@ -37,6 +37,9 @@ MAX_READ_LINES = 2 * FULL_LINES
 MAX_LINE_BYTES = 64_000
 """A line of JSON may hold a whole stack trace, whose last line is the error."""
 
+DATA_DIRECTORY = re.compile(r"(?<![^\s'\"=(])/[^\s'\"]{1,500}/nodes/[\w-]+/data(?=/)")
+"""The absolute path of a node's `{data}` at the start of a word, wherever the run was stored."""
+
 LOG_DELAY_NS = 50 * NS_PER_MS
 """A program may log a step just after others have seen it, and its line takes a moment to reach the runner."""
 
@@ -88,3 +91,8 @@ def _read(path: Path) -> bytes:
             return file.read(MAX_READ_BYTES)
     except OSError:
         return b""
+
+
+def with_data_placeholder(text: str) -> str:
+    """Return a quote with `{data}` for a node's directory, whose long path would push a file's name off the screen."""
+    return DATA_DIRECTORY.sub("{data}", text)

@@ -13,7 +13,7 @@ from typing import NamedTuple
 from chaosctl.recording.event_types.runner import NoInitOk, Ready, Started, StartTimeout
 from chaosctl.recording.events import events_of
 from chaosctl.recording.files.log_entries import LogEntry, log_entries
-from chaosctl.recording.files.node_logs import has_timed_logs
+from chaosctl.recording.files.node_logs import has_timed_logs, with_data_placeholder
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.files.verdict_document import Verdict
 from chaosctl.recording.recording import Recording
@@ -104,7 +104,7 @@ def _most_logged(groups: list[Repeats]) -> LoggedError | None:
     if not candidates:
         return None
     most = max(candidates, key=_weight)
-    return LoggedError(most[0].text, len(most), sorted({entry.node for entry in most}))
+    return LoggedError(with_data_placeholder(most[0].text), len(most), sorted({entry.node for entry in most}))
 
 
 def _weight(repeats: Repeats) -> tuple[int, bool, int]:

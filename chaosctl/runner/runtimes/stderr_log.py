@@ -14,7 +14,7 @@ from typing import NamedTuple
 import msgspec
 
 from chaosctl.recording.files.log_entries import log_entries
-from chaosctl.recording.files.node_logs import LogLine
+from chaosctl.recording.files.node_logs import LogLine, with_data_placeholder
 from chaosctl.support.errors import (
     ADAPTER_EXIT_PREFIX,
     BUG_PREFIX,
@@ -39,10 +39,15 @@ MAX_LAST_MESSAGES = 20
 GROUP_MARGIN = re.compile(r"^ +(?:\| |\+ Exception Group )", re.MULTILINE)
 """The left edge of the box that Python draws around each member of an exception group."""
 
+THROWN_OBJECT = re.compile(r"(?<=\^\n)(?:\w+ )?[{\[]\n(?:  .*\n)+[}\]]$", re.MULTILINE)
+"""A value that is no `Error`, as Node.js prints it below the `^` that marks the `throw`, if it needs several lines."""
+
 FRAME = re.compile(
     r"""
-      \s | (?!\^+$)\W*$ | \(                            # Stack frames, rules, brackets and remarks.
-    | Node\.js\ v\d                                     # Node.js ends with its version.
+      (?!\ *\^+$) (?: \s | \W*$ | \( )                  # Stack frames, rules, brackets and remarks, but no `^`.
+    | Node\.js\ v\d | Emitted\ 'error'\ event           # Node.js ends with a second stack, and its version.
+    | ERROR:\ +Application\ startup\ failed             # Uvicorn says so below the exception.
+    | make(?:\[\d+\])?:\ \*\*\*\ \[                     # Make says that its command has failed.
     | stack\ backtrace: | note:\ .*RUST_BACKTRACE       # Rust.
     | goroutine\ \d | created\ by\ | \[signal\ | exit\ status\ \d | [\w./*()\[\]-]+\([^'\x22]*\)$      # Go.
     """,
@@ -51,7 +56,7 @@ FRAME = re.compile(
 
 ERROR_WORD = re.compile(r"(error|exception|panic|panicked|fatal|command not found)\b", re.IGNORECASE)
 
-ANNOUNCEMENT = re.compile(r"Traceback \(most recent call last\):$|thread .* panicked at .*:$|\^+$")
+ANNOUNCEMENT = re.compile(r"Traceback \(most recent call last\):$|thread .* panicked at .*:$| *\^+$")
 """In Python, Rust and Node.js, the next message after such a line is the error, whatever its words."""
 
 NUMBER = re.compile(r"\d+")
@@ -72,7 +77,8 @@ class StderrExcerpt(NamedTuple):
 
 def excerpt_of(text: str) -> StderrExcerpt:
     """Return the excerpt of a log, ignoring blank lines."""
-    lines = [line for line in GROUP_MARGIN.sub("", text).splitlines() if line.strip()]
+    unframed = THROWN_OBJECT.sub(lambda thrown: " ".join(thrown[0].split()), GROUP_MARGIN.sub("", text))
+    lines = [line for line in unframed.splitlines() if line.strip()]
     if not lines:
         return StderrExcerpt()
     error = _most_frequent_error(text) if lines[-1].startswith(ADAPTER_EXIT_PREFIX) else ""
@@ -126,7 +132,7 @@ class NodeStderr(msgspec.Struct, frozen=True):
 
 
 def _shorten(line: str) -> str:
-    return line.strip()[:MAX_LINE_CHARS]
+    return with_data_placeholder(line.strip())[:MAX_LINE_CHARS]
 
 
 def _most_frequent_error(text: str) -> str:
