@@ -150,6 +150,9 @@ def main(behaviour: str, buggy_node: str | None = None) -> None:
                 behaviour = "correct"
             if answers_init(behaviour):
                 reply(message, {"type": "init_ok", "in_reply_to": body["msg_id"]})
+        elif behaviour == "no-newline":
+            answer = {"src": node, "dest": message["src"], "body": make_answer(behaviour, body)}
+            print(json.dumps(answer), end="", flush=True)
         elif behaviour == "forward":
             write(json.dumps(message | {"dest": "n1"}).encode())
         else:

@@ -1,5 +1,7 @@
 """Splits an untrusted byte stream into lines, in bounded memory."""
 
+import json
+
 MAX_LINE_BYTES = 1 << 20
 """Longer lines are skipped."""
 
@@ -14,6 +16,7 @@ class LineSplitter:
         self._unfinished = bytearray()
         self._is_skipping = False  # True from the moment that a line is too long until its newline arrives.
         self._too_long_excerpts: list[bytes] = []
+        self._has_joined_messages = False
 
     def feed(self, data: bytes) -> list[bytes]:
         """Return the lines that this data completes, without their newlines."""
@@ -37,6 +40,21 @@ class LineSplitter:
         """Return excerpts of the lines that were skipped since the last call."""
         excerpts, self._too_long_excerpts = self._too_long_excerpts, []
         return excerpts
+
+    def take_joined_messages(self) -> bytes:
+        """Return the incomplete line if it has a whole JSON object and the start of another, but only the first time.
+
+        Nothing less proves that a newline was left out, because the newline may simply come in the next chunk.
+        """
+        if self._has_joined_messages or b"}{" not in self._unfinished:
+            return b""
+        text = self._unfinished.decode(errors="replace")
+        try:
+            _first, end = json.JSONDecoder().raw_decode(text)
+        except (ValueError, RecursionError):
+            return b""
+        self._has_joined_messages = text[end:].startswith("{")
+        return self.unfinished_line() if self._has_joined_messages else b""
 
     def unfinished_line(self) -> bytes:
         """Return the incomplete line at the end of the stream so far."""

@@ -293,6 +293,8 @@ class Processes:
             self.on_line(node, line)
         for excerpt in lines.take_too_long():
             self.on_problem(node, "line-too-long", excerpt)
+        if joined := lines.take_joined_messages():
+            self.on_problem(node, "unfinished-line", joined)
 
     # Starting a large cluster.
 

@@ -163,6 +163,13 @@ def test_an_unfinished_last_line_is_a_problem(run_nodes):
     assert run.verdict == "fail"  # It has exited.
 
 
+@pytest.mark.conformance
+def test_responses_without_a_newline_are_named_as_the_cause(run_nodes):
+    run = run_nodes("no-newline", nodes=1, duration="5s")
+    assert [node for node, _line in problem_events(run, "unfinished-line")] == ["n1"]
+    assert "newline" in run.finished.verdict.checks["well-formed-responses"].why
+
+
 @pytest.mark.thorough
 def test_on_exit_restart_keeps_a_node_serving_and_is_throttled(run_nodes):
     """Each life of the node answers once. The run goes on until it has seen several answers."""

@@ -15,7 +15,7 @@ from chaosctl.analysis.checks.liveness.ignored_requests import (
 from chaosctl.analysis.checks.needs import Reportable, Sent
 from chaosctl.analysis.findings.advice import too_few_operations
 from chaosctl.analysis.findings.result import Anomaly, CheckResult, Evidence, passed, violated
-from chaosctl.recording.event_types.runner import MalformedAnswer, MalformedLine, NeverAsked, Problem
+from chaosctl.recording.event_types.runner import MalformedAnswer, MalformedLine, NeverAsked, Problem, UnfinishedLine
 from chaosctl.recording.event_types.storage import AnsweredEarly
 from chaosctl.recording.events import events_of
 from chaosctl.recording.recording import Recording
@@ -79,6 +79,10 @@ def _find_unusable_output(recording: Recording, node: str) -> CheckResult | None
     for malformed in events_of(recording, MalformedLine):
         if malformed.node == node and malformed.line.startswith("{"):  # Other lines are stray logging.
             return violated(f"{node} sent an unparsable line: {malformed.why}", _line_evidence(malformed))
+    for unfinished in events_of(recording, UnfinishedLine):
+        if unfinished.node == node and unfinished.line.startswith("{"):
+            why = f"{node} wrote its responses without the newline that ends a message."
+            return violated(why, _line_evidence(unfinished))
     for unmatched in events_of(recording, NeverAsked):
         if unmatched.node == node:
             why = f"{node} sent responses whose in_reply_to is not the msg_id of a request."
