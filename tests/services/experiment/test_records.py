@@ -83,6 +83,7 @@ operations = { create = { post = "/orders/{id}" }, delete = { delete = "/carts/{
     ("operations", "keys", "place"),
     [
         ((RETRIED.replace("?request={id}", ""), READ), "", "operations.create.retries"),
+        ((RETRIED, READ, 'delte = { delete = "/{key}" }'), "", "operations.delte"),
         ((CREATE, READ, 'delete = { delete = "/{key}/{id}", retries = 1 }'), "", "operations.delete.retries"),
         (('create = { post = "/notes", body = "{value}" }', READ), "", "operations.create"),
         (('create = { post = "/notes", extract = "id" }', READ), "", "operations.create"),
