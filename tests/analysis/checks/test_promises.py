@@ -70,6 +70,23 @@ def test_an_eventual_store_may_lose_only_the_loser_of_a_conflict(text, shares_da
 
 
 @pytest.mark.parametrize(
+    ("text", "lost_count"),
+    [
+        ("w1 w2 R2 R1@n2", 0),  # The cache of n2 is stale.
+        ("w1 w2 w3 R2 R1@n2", 1),  # No replica shows 3.
+        ("w1 w2 R1 R1@n2", 1),
+    ],
+)
+def test_a_write_that_one_replica_on_a_shared_database_shows_fails_but_is_not_counted_as_lost(text, lost_count):
+    recording = parse_store_history(text, workload="key-value", shares_database=True)
+    for row in recording.operations:
+        row.time += 10 * NS_PER_S * row.final
+    losses = lost_writes(recording)
+    assert (losses.lost_count, judge_check("durability", recording).result) == (lost_count, "fail")
+    assert losses.lost_count or losses.perhaps_count != 0  # A cache may also show what the database has lost.
+
+
+@pytest.mark.parametrize(
     ("text", "verdict"),
     [("w1 w2 r1 R", "pass"), ("w1 w2 R1 R2@n2", "pass"), ("w1 r7 R", "fail")],
 )

@@ -6,6 +6,9 @@ read shows is not lost, but *unreplicated*, if the final read of another node mi
     add 1, ok     final read at the leader: [1]     final read at n2: []      1 is missing on n2
 
 With several leaders or none, no copy outranks the others, so the same holds for a write that most nodes still show.
+
+Replicas that share a database all read one copy. If one of them still shows a write, the database may well have it, and
+the others may serve a stale cache. So such a write is not proven to be lost either.
 """
 
 from collections import defaultdict
@@ -14,18 +17,23 @@ from operator import attrgetter
 
 from chaosctl.analysis.facts.consensus.leadership import terms_of
 from chaosctl.analysis.facts.data.values import hashable_set
-from chaosctl.analysis.facts.visibility.accesses import Read, Visibility, Write, last_final_reads
+from chaosctl.analysis.facts.visibility.accesses import Read, Visibility, Write, kept_somewhere, last_final_reads
 from chaosctl.recording.recording import Recording
 
 
 def with_unreplicated(recording: Recording, visibility: Visibility) -> Visibility:
-    """Move the lost writes that the only leader, or else most nodes, still have to `unreplicated`."""
+    """Move the lost writes that the only leader, or else enough other nodes, still have to `unreplicated`."""
     finals = sorted(last_final_reads(visibility.reads), key=attrgetter("invocation_index"))
     if not visibility.lost or not finals:
         return visibility
     leader = _only_leader(recording, finals)
     leader_finals = [read for read in finals if read.call.node == leader]
-    if leader is None:
+    holders = "the leader"
+    if leader is None and recording.info.service.shares_database:
+        holders = "another replica"
+        kept, shown = _on_any_replica(visibility, finals), set[Write]()  # A cache may show what the database has lost.
+    elif leader is None:
+        holders = "most nodes"
         kept = shown = _on_most_nodes(visibility, len(recording.info.nodes))
     elif visibility.is_guess:
         kept = shown = _in_whole_sums(leader_finals, visibility.lost)
@@ -36,7 +44,7 @@ def with_unreplicated(recording: Recording, visibility: Visibility) -> Visibilit
         visibility,
         lost=visibility.lost - kept,
         unreplicated=kept,
-        holders="the leader" if leader else "most nodes",
+        holders=holders,
         lagging_nodes=_nodes_behind(finals, kept) - {leader},
         unverified=visibility.unverified | (kept - shown),  # A newer value may hide a loss.
     )
@@ -64,6 +72,16 @@ def _only_leader(recording: Recording, finals: list[Read]) -> str | None:
     if len(terms) != 1 or (terms[0].is_over and terms[0].end_ns < end_ns):
         return None
     return terms[0].node
+
+
+def _on_any_replica(visibility: Visibility, finals: list[Read]) -> set[Write]:
+    """Return the lost writes that the final read of one node misses, while that of another does not."""
+    if not visibility.reads_whole_keys:
+        return set()
+    if visibility.is_guess:  # A sum cannot show a single increment.
+        whole_keys = {read.key for read in finals if not read.missed}
+        return {write for write in visibility.lost if write.key in whole_keys}
+    return kept_somewhere(visibility.lost, finals)
 
 
 def _on_most_nodes(visibility: Visibility, node_count: int) -> set[Write]:
