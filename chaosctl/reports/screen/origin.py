@@ -15,6 +15,9 @@ from chaosctl.analysis.facts.run.steps import recorded_steps
 from chaosctl.analysis.findings.blame import describe_fault
 from chaosctl.analysis.findings.losses import active_faults
 from chaosctl.analysis.findings.onset import Onset, onset_of, step_control_of
+from chaosctl.faults.node_faults import Crash
+from chaosctl.faults.row import FaultRow
+from chaosctl.faults.wording import name_nodes
 from chaosctl.node.file_points import describe_point
 from chaosctl.recording.event_types.runner import StageBegan, StepJudged
 from chaosctl.recording.events import events_of
@@ -102,8 +105,17 @@ def _name_faults(recording: Recording, faults: tuple[FaultPeriod, ...]) -> str:
         text = f"the step {next(iter(step_names), main.row.name)}"
         if not is_only_name:
             details.insert(0, description)
+    elif description == main.row.fault.kind:  # The file has given it no name.
+        text = _unnamed_fault_text(main.row)
     elif is_only_name:
         text = f"the fault {description}"
     else:
         text = description
     return f"{text} ({'; '.join(details)})" if details else text
+
+
+def _unnamed_fault_text(row: FaultRow) -> str:
+    """Return "the power cut of n1", or "the partition"."""
+    if isinstance(row.fault, Crash):
+        return f"the {row.fault.stop_kind} of {name_nodes(row.targets)}"
+    return row.fault.noun_phrase(None)

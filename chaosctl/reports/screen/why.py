@@ -24,15 +24,17 @@ from chaosctl.analysis.facts.visibility import visibility_of
 from chaosctl.analysis.facts.visibility.reported_losses import older_winners
 from chaosctl.analysis.findings.blame import blame_of, last_fault_before
 from chaosctl.analysis.findings.losses import Miss, losses_of
+from chaosctl.analysis.findings.onset import onset_of
 from chaosctl.analysis.findings.shown_outages import longest_outage
 from chaosctl.analysis.metrics.consistency import lost_writes
 from chaosctl.analysis.verdict.accepted_losses import apply_accepted_losses
+from chaosctl.faults.node_faults import Crash
 from chaosctl.node.file_points import Reversion, describe_point
 from chaosctl.node.pattern import LossEvent
-from chaosctl.recording.event_types.runner import FileReverted, PointReached, WriteTorn
+from chaosctl.recording.event_types.runner import FileReverted, PointReached, StepJudged, WriteTorn
 from chaosctl.recording.events import events_of
 from chaosctl.recording.files.stored_run import StoredRun
-from chaosctl.recording.files.verdict_document import Verdict
+from chaosctl.recording.files.verdict_document import CheckResult, Rank, Verdict
 from chaosctl.recording.recording import Recording, cached_per_recording
 from chaosctl.reports.details.anomalies import failed_checks, main_anomaly
 from chaosctl.reports.screen.blocks import DETAIL, NoteLine
@@ -58,6 +60,9 @@ def why_notes(run: StoredRun) -> list[NoteLine]:
     if failed_checks(run):
         notes += [NoteLine("Disk", f"The power cut {effect}.") for effect in _effects_of_power_cut(run)]
         notes += [NoteLine(DETAIL, text) for text in _last_file_calls(run)]
+        notes.append(NoteLine("Accept", _accepting_promise(run)))
+    if DURABILITY in failed_checks(run):
+        notes.append(NoteLine("Why", _why_replicas_differ(run.recording)))
     if DURABILITY in failed_checks(run) and not nodes_with_disk_loss(run.recording):  # That is no trade-off.
         notes += [NoteLine("Why", _why_lost(run.recording)), NoteLine("Accept", _accepting_threshold(run))]
     if not main_anomaly(run):  # Below the steps, it would seem to explain the damage.
@@ -74,6 +79,12 @@ def _notes_on_separate_nodes(recording: Recording) -> list[NoteLine]:
 
 
 # Lost writes.
+
+
+def _why_replicas_differ(recording: Recording) -> str:
+    if not (recording.info.service.shares_database and visibility_of(recording).unreplicated):
+        return ""
+    return "The replicas share a database, but disagree. Does each have a cache?"
 
 
 def _why_lost(recording: Recording) -> str:
@@ -132,6 +143,41 @@ def _accepting_threshold(run: StoredRun) -> str:
 
 
 # The files of a real program.
+
+
+def _accepting_promise(run: StoredRun) -> str:
+    """Return the promise for a service that does not claim to survive the power cut that has failed it, or "".
+
+    A promise removes the power cut from a plan. It cannot remove a file's own fault, and only accepts the lost writes.
+    """
+    recording, verdict = run.recording, run.verdict
+    assert verdict is not None, "a check has failed"
+    if recording.info.subject_kind != "service" or verdict.expected is not Verdict.PASS:
+        return ""
+    gravest = next(iter(failed_checks(run).values()))
+    is_planned = _has_shown_at_planned_power_cut(gravest, recording)
+    if is_planned and gravest.rank is Rank.PROGRESS:
+        return 'If a power cut may break it: expect.promise = "no-power-safety"'
+    if "no-fsync" in recording.info.contract.promises:
+        return ""
+    if is_planned or _is_loss_waived_by("no-fsync", recording, verdict.checks):
+        return 'If a power cut may lose writes: expect.promise = "no-fsync"'
+    return ""
+
+
+def _has_shown_at_planned_power_cut(finding: CheckResult, recording: Recording) -> bool:
+    onset = onset_of(finding, recording)
+    if onset.last_restart:
+        return onset.last_restart.stop == "power cut"
+    faults = [period.row.fault for period in onset.faults]
+    is_power_cut = any(isinstance(fault, Crash) and fault.stop_kind == "power cut" for fault in faults)
+    return is_power_cut and bool(events_of(recording, StepJudged))
+
+
+def _is_loss_waived_by(promise: str, recording: Recording, checks: dict[str, CheckResult]) -> bool:
+    contract = recording.info.contract
+    info = replace(recording.info, contract=replace(contract, promises=(*contract.promises, promise)))
+    return DURABILITY in apply_accepted_losses(replace_recording(recording, info=info), checks, must_fail=()).waived
 
 
 def _effects_of_power_cut(run: StoredRun) -> Iterator[str]:

@@ -11,6 +11,7 @@ from chaosctl.recording.files.verdict_document import ControlRun, Verdict
 from chaosctl.reports.details.anomalies import failed_checks
 from chaosctl.reports.screen.answer import answer_of
 from chaosctl.reports.screen.steps import steps_of
+from chaosctl.reports.screen.why import why_notes
 from tests.analysis.checks.record_histories import records_run
 from tests.analysis.metrics.run_builder import MS, RunBuilder
 
@@ -181,3 +182,18 @@ def test_the_story_of_a_race_has_both_requests_and_not_the_fault_before_their_ev
     run = judged(builder, "at-most-once")
 
     assert [step.when for step in steps_of(run)] == ["0.500 s", "0.502 s", "11.005 s"]
+
+
+@pytest.mark.parametrize("is_plan", [True, False])
+@pytest.mark.parametrize("disk", ["lose-unsynced", "keep"])
+def test_only_a_loss_at_a_power_cut_names_the_promise_that_accepts_it(judged, is_plan, disk):
+    info = {"subject_kind": "service", "leader_event": None, "pattern": ""}
+    builder = RunBuilder(1, workload="key-value", **info)
+    builder.call(500, 5, f="write", value=[0, 7])
+    builder.fault(1000, 1500, "crash", name="crash", targets=["n1"], keys={"disk": disk})
+    builder.call(1600, 5, f="read", value=[0, None])
+    if is_plan:
+        builder.event(1950, "", "step_judged", "runner", step="crash")
+    builder.call(9000, 5, f="read", value=[0, None], final=True)
+    notes = why_notes(judged(builder, "durability"))
+    assert any('"no-fsync"' in note.text for note in notes) == (disk == "lose-unsynced")
