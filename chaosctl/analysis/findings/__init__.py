@@ -9,5 +9,7 @@
 - `overload` and `busy_machine`: whether too much load or a busy machine can explain a finding.
 - `slow_recovery`: whether a busy machine can explain why a service did not recover in time.
 - `losses`: when writes were lost and reads were stale, and which faults may have done that.
+- `loss_events`: whether a failover, two leaders or a crash has cost writes.
+- `shown_outages`: which outages a report shows, and whom they have hit.
 - `blame`: which faults have caused a failure, which may have, and which only came before it.
 """

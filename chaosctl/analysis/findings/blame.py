@@ -24,6 +24,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from chaosctl.analysis.facts.consensus.leadership import deposing_occurrences
 from chaosctl.analysis.facts.requests.request_flow import first_request
 from chaosctl.analysis.facts.run.phases import FaultPeriod, Phases
 from chaosctl.analysis.facts.run.steps import last_restart_before, recorded_steps
@@ -96,6 +97,20 @@ def blame_of(run: StoredRun, check: str = "") -> Blame:
     if run.controls:
         return _blame_by_controls(Phases.of(run.recording).faults, [(each, each.threshold) for each in run.controls])
     return Blame()
+
+
+def fault_behind_command(causes: Faults, recording: Recording) -> FaultPeriod | None:
+    """Return the fault that had hit the leader when an operator replaced it, if that command is the only cause.
+
+    Control runs clear that fault, because to replace a healthy leader loses writes too. But those are other writes,
+    and nobody would have sent the command without the fault. So the story of this run needs both.
+    """
+    if len(causes) != 1 or not isinstance(causes[0].row.fault, Operator):
+        return None
+    [command] = causes
+    deposing = deposing_occurrences(recording)
+    others = [fault for fault in active_faults(recording, command.start_ns, command.start_ns) if fault != command]
+    return next((fault for fault in others if fault.row.occurrence in deposing), None)
 
 
 def distinct_cases(failed: dict[str, CheckResult], recording: Recording) -> list[tuple[str, Case]]:

@@ -1,4 +1,4 @@
-"""The outages that a report shows. Every format takes their length, their end and their victims from here.
+"""The outages that a report shows. Every format, of a run and of a sweep, takes their length and victims from here.
 
 An outage may hit the whole system, or only some clients. We identify clients by their *home*, which is the node or the
 region to which they belong even after a failover. Suppose that a partition isolates the leader n2:
@@ -9,15 +9,15 @@ region to which they belong even after a failover. Suppose that a partition isol
 
 from bisect import bisect_left
 from collections import Counter
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
 from itertools import product
 from operator import attrgetter
 from typing import NamedTuple
 
-from chaosctl.analysis.facts.run.phases import FaultPeriod
+from chaosctl.analysis.facts.run.phases import FaultPeriod, Phases
 from chaosctl.analysis.findings.blame import last_fault_before
-from chaosctl.analysis.findings.losses import faults_between
-from chaosctl.analysis.metrics.degradation import degraded_periods
+from chaosctl.analysis.findings.losses import active_faults, faults_between
+from chaosctl.analysis.metrics.degradation import DegradedPeriod, degraded_periods
 from chaosctl.analysis.metrics.demand import Slice, demand_of
 from chaosctl.analysis.metrics.downtime import downtime_of
 from chaosctl.analysis.metrics.outage_estimate import OutageEstimate, notable_outages
@@ -26,7 +26,7 @@ from chaosctl.recording.calls import workload_calls
 from chaosctl.recording.files.measurements import MeasuredValue
 from chaosctl.recording.recording import Recording, cached_per_recording
 from chaosctl.recording.spans import Span
-from chaosctl.support.units import END_OF_TIME
+from chaosctl.support.units import END_OF_TIME, NS_PER_S
 
 MIN_UNTOLD_SHARE = 1 / 3
 """An outage of some clients is listed if more than this share of its unserved operations is in no other line."""
@@ -97,6 +97,60 @@ def counted_outages(recording: Recording) -> list[OutageEstimate]:
 @cached_per_recording
 def longest_outage(recording: Recording) -> OutageEstimate | None:
     return max(counted_outages(recording), key=attrgetter("seconds"), default=None)
+
+
+@cached_per_recording
+def worse_local_outage(recording: Recording) -> ListedOutage | None:
+    """Return the longest outage of only some clients, if it was surely longer than every outage of the system."""
+    local = max(outages_of_some_clients(recording), key=lambda listed: listed.outage.seconds, default=None)
+    # Amid many failures, some come in a row by chance. That is no outage of its own.
+    others_s = list(map(_lost_seconds, degraded_periods(recording)))
+    others_s += [outage.gap_s for outage in counted_outages(recording)]
+    longest_other_s = max(others_s, default=0)
+    if local and local.outage.seconds > longest_other_s:
+        return local
+    # The timeline lists an outage of half of the clients as a partial one of all, which sounds half as bad.
+    unlisted = max(_outages_of_each_home(recording), key=lambda listed: listed.outage.proven_s, default=None)
+    return unlisted if unlisted and unlisted.outage.proven_s > longest_other_s else None
+
+
+def _outages_of_each_home(recording: Recording) -> Iterator[ListedOutage]:
+    """Yield the longest outage of the clients of each home, if they had one."""
+    outages = outages_of(recording)
+    for home in sorted(outages.homes & outages.troubled_homes):
+        own = notable_outages(outages.of_clients(frozenset([home])))
+        if longest := max(own, key=attrgetter("proven_s"), default=None):
+            yield _listed(recording, longest, [home])
+
+
+def _lost_seconds(period: DegradedPeriod) -> float:
+    """Return the length of a full outage in which as many requests would have failed as in this partial one."""
+    return (period.end_ns - period.start_ns) / NS_PER_S * len(period.unserved) / period.due_count
+
+
+def is_of_minority(recording: Recording, outage: OutageEstimate) -> bool:
+    """Return whether an outage hit clients that a partition had isolated from a quorum."""
+    has_sides = recording.info.has_quorum and bool(Phases.of(recording).named_sides)
+    return has_sides and any(map(outages_of(recording).is_cut_off, outage.missed))
+
+
+def longest_outage_in(recording: Recording, region: str) -> ListedOutage | None:
+    """Return the outage behind the `downtime` of a region, unless it is too short to list."""
+    outages = notable_outages(outages_of(recording).counted_for_slice(Slice(region=region)))
+    longest = max(outages, key=attrgetter("seconds"), default=None)
+    return _listed(recording, longest, [region]) if longest else None
+
+
+def fault_ended_before(recording: Recording, outage: OutageEstimate) -> FaultPeriod | None:
+    """Return the last fault if an outage began only after its end, as when a node that rejoins deposes the leader.
+
+    Some request must have succeeded since the fault began. Otherwise the outage may be that of a short fault, which
+    no request happened to meet.
+    """
+    last = last_fault_before(outage.start_ns, recording)
+    if last is None or last.row.fault.is_instant or outage.earliest_start_ns <= last.start_ns:
+        return None
+    return None if active_faults(recording, outage.start_ns, outage.end_ns) else last
 
 
 def kinds_down_longest(recording: Recording) -> list[str]:

@@ -1,8 +1,9 @@
 """Ranks the faults behind a failure, so that the story and the sequence diagram of a report show the same ones.
 
-If `blame.py` has proven causes, only those count. Otherwise the recording must tell the suspects apart, and time alone
-cannot, because a harmless pause may come between a crash and the read that shows its damage. So we answer the
-questions of `Suspicion` for each fault. Of two faults, the first answer that differs decides.
+If `blame.py` has proven causes, only those count, and the fault to which an operator has responded. Otherwise the
+recording must tell the suspects apart. Time alone cannot, because a harmless pause may come between a crash and the
+read that shows its damage. So we answer the questions of `Suspicion` for each fault. Of two faults, the first answer
+that differs decides.
 
     0.1 s  n1 acknowledges a write before its fsync
     0.2 s  n1 crashes             first: it dropped that write
@@ -20,7 +21,7 @@ from typing import NamedTuple
 from chaosctl.analysis.facts.consensus.leadership import deposing_occurrences
 from chaosctl.analysis.facts.run.fault_impact import dropped_by, ineffective_occurrences
 from chaosctl.analysis.facts.run.phases import FaultPeriod, Phases
-from chaosctl.analysis.findings.blame import blame_of, cited_calls, cited_case
+from chaosctl.analysis.findings.blame import blame_of, cited_calls, cited_case, fault_behind_command
 from chaosctl.analysis.findings.onset import onset_of
 from chaosctl.analysis.findings.result import CheckResult
 from chaosctl.faults.row import FaultRow
@@ -85,6 +86,8 @@ def suspects_of_check(run: StoredRun, name: str) -> list[RankedFault]:
         seen_ns = cited_case(finding, recording).seen_ns or END_OF_TIME
 
     if causes := [fault for fault in blame.causes if fault.start_ns <= seen_ns]:
+        if occasion := fault_behind_command(blame.causes, recording):
+            causes.append(occasion)
         return sorted(_ranked(causes, finding, recording), key=_order_of_cause, reverse=True)
     suspects = _ranked([fault for fault in blame.suspects if fault.start_ns <= seen_ns], finding, recording)
     if suspects and suspects[0].suspicion.has_lasting_effect:

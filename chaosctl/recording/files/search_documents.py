@@ -67,6 +67,18 @@ class SweptThreshold(TypedDict):
     """False if `explore` leaves it out of the runs whose faults it chooses."""
 
 
+class LocalOutage(TypedDict):
+    """An outage of only some clients, which `downtime` does not count."""
+
+    homes: list[str]
+    """The nodes or regions of these clients."""
+    is_minority: bool
+    """Whether a partition had isolated them from a quorum."""
+    seconds: float
+    bounds: list[float]
+    is_lower_bound: bool
+
+
 class SweepDocument(TypedDict):
     """The output of `sweep --json` and `explore --json`."""
 
@@ -138,7 +150,15 @@ class SweepDocument(TypedDict):
 
     `at_least` names the quantiles that may be higher. `lower_bounds` and `upper_bounds` enclose those that are rough.
     `timed_out` names the quantiles of a latency that are only the length of a timeout.
+    `all_data` names those of `rpo` at which all data was lost.
+    With `workload.regions`, "downtime/all" has the value of each seed's worst region.
     """
+    worst_region: NotRequired[str]
+    """The region that has the highest value of "downtime/all", if one region has it."""
+    local_outage: NotRequired[LocalOutage]
+    """The longest one in any seed, if it was longer than every downtime."""
+    excludes_isolated_clients: NotRequired[bool]
+    """Whether the downtime of some seed leaves out clients that a partition had isolated."""
     is_closed_loop: bool
     """Whether the workload has no rate. Availability is then a share of the clients' time."""
     client_kind: str

@@ -23,7 +23,7 @@ from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.files.verdict_document import Verdict, VerdictDocument
 from chaosctl.reports.details.anomalies import failed_checks
 from chaosctl.reports.details.failed_requests import reasons_by_phase
-from chaosctl.reports.details.tables import unit_of
+from chaosctl.reports.details.tables import overall_value, unit_of
 from chaosctl.reports.screen.of_run import screen_of
 from chaosctl.reports.wording.formatting import join_nonempty
 from chaosctl.reports.wording.threshold_text import threshold_text
@@ -83,7 +83,10 @@ class RunSummary(msgspec.Struct, kw_only=True, forbid_unknown_fields=True):
     baseline: str | None
     """The verdict of the comparison with the baseline. None without one."""
     metrics: dict[str, float | None]
-    """The values of the whole run, in the units of docs/reference/metrics.md. "downtime" is always there."""
+    """The values of the whole run, in the units of docs/reference/metrics.md. "downtime" is always there.
+
+    With `workload.regions`, it is the downtime of the worst region.
+    """
     bounds: dict[str, tuple[float, float | None]]
     """The least and the most that the run shows, for each metric that is not exact. A lower bound has no most."""
     disturbed: list[str]
@@ -163,7 +166,8 @@ def summary_json(run: StoredRun) -> dict[str, Any]:
 
 def _values_of_whole_run(run: StoredRun) -> dict[str, MeasuredValue]:
     metrics = run.metrics or RunMetrics()
-    return {name: each for name in metrics if (each := metrics.find(name)) and each.value is not None}
+    values = {name: metrics.find(name) for name in metrics} | {"downtime": overall_value(run, "downtime")}
+    return {name: each for name, each in values.items() if each and each.value is not None}
 
 
 def _bounds_of(measured: dict[str, MeasuredValue]) -> dict[str, tuple[float, float | None]]:

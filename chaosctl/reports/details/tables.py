@@ -26,6 +26,7 @@ from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.facts.visibility import visibility_of
 from chaosctl.analysis.metrics import position_in_reports
 from chaosctl.analysis.metrics.demand import Result, demand_of
+from chaosctl.analysis.metrics.downtime import worst_downtime
 from chaosctl.faults.command import Command
 from chaosctl.recording.files.measurements import REGION_PREFIX, MeasuredValue, RunMetrics
 from chaosctl.recording.files.stored_run import StoredRun
@@ -209,9 +210,14 @@ def _row_name(metric: str, part: _Slice) -> str:
 
 
 def overall_value(run: StoredRun, metric: str, phase: str = "all") -> MeasuredValue | None:
-    """Return a metric's value over all clients, nodes and operations, or None if it has no sample."""
+    """Return a metric's value over all clients, nodes and operations, or None if it has no sample.
+
+    The downtime of the whole run is that of its worst region, as it is for a threshold.
+    """
     if not run.metrics:
         return None
+    if metric == "downtime" and phase == "all":
+        return worst_downtime(run.metrics, run.experiment.workload.regions)
     outcome = "ok" if metric == "operations" else ""  # Operations are counted by outcome, without a total.
     measured = run.metrics.find(metric, phase=phase, type=outcome)
     return None if measured is None or measured.value is None else measured

@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Literal, NamedTuple
 
+from chaosctl.analysis.metrics.downtime import worst_downtime
 from chaosctl.analysis.metrics.recovery_point import ALL_DATA
 from chaosctl.experiment.toml.differences import changed_values
 from chaosctl.experiment.toml.positions import path_text
@@ -293,12 +294,22 @@ def _add_readings(all_series: Sequence[MetricSeries], run: _OpenRun) -> None:
     own = _by_quantity(verdict.thresholds if verdict else [])
     for series in all_series:
         measured = _find(metrics, series.thresholds[0]) if series.thresholds else metrics.find(series.metric)
+        if series.name == "downtime":
+            measured = worst_downtime(metrics, _client_regions(run))
         # The verdict rests on the value of a threshold, which may be worse than the metric's total.
         shown = own[series.name][0] if series.name in own else measured
         series.readings.append(_reading(shown, measured))
         if series.metric in metrics:
             series.unit = metrics[series.metric].unit
             series.is_higher_better = metrics[series.metric].better == "higher"
+
+
+def _client_regions(run: _OpenRun) -> list[str]:
+    """Return `workload.regions`. The stored file is untrusted, and may have any shape."""
+    match run.outline.experiment if run.outline else None:
+        case {"workload": {"regions": list(regions)}}:
+            return regions
+    return []
 
 
 def _metrics_of(run: _OpenRun) -> RunMetrics | None:

@@ -23,7 +23,7 @@ from chaosctl.analysis.facts.run.fault_impact import effective_occurrences
 from chaosctl.analysis.facts.run.phases import FaultPeriod
 from chaosctl.analysis.facts.run.steps import early_stop
 from chaosctl.analysis.facts.visibility import visibility_of
-from chaosctl.analysis.findings.blame import blame_of
+from chaosctl.analysis.findings.blame import blame_of, fault_behind_command
 from chaosctl.analysis.findings.damage import CAME_BACK
 from chaosctl.analysis.findings.onset import step_control_of
 from chaosctl.analysis.metrics import measures_damage
@@ -228,13 +228,18 @@ def _first_failed(run: StoredRun, *, is_about_data: bool) -> str:
 
 def _with_causes(recording: Recording, faults: Sequence[FaultPeriod], outcome: str) -> str:
     """Tell a single fault before its outcome, or only name the faults if the sentence would not fit on a line."""
-    first = faults[0]
-    leaders = leader_role_at(recording, first.row, first.start_ns)
-    event = past_fault_clause(first.row, recording.info.nodes, leaders)
+    event = _past_event(recording, faults[0])
+    if occasion := fault_behind_command(tuple(faults), recording):
+        return f"{_past_event(recording, occasion)}, and then {event}, so {outcome}"
     if len(faults) == 1 and len(f"{INDENT}{event}, so {outcome}.") <= COLUMNS:
         return f"{event}, so {outcome}"
     nouns = [_noun_of(fault.row.fault) for fault in faults]
     return f"because of {' and '.join(nouns)}, {outcome}" if len(set(nouns)) == len(nouns) else outcome
+
+
+def _past_event(recording: Recording, fault: FaultPeriod) -> str:
+    leaders = leader_role_at(recording, fault.row, fault.start_ns)
+    return past_fault_clause(fault.row, recording.info.nodes, leaders)
 
 
 def _noun_of(fault: Fault) -> str:
@@ -275,6 +280,7 @@ class _Proof(Enum):
 
     NOT_CHECKED = auto()
     UNDECIDED = auto()
+    """Some check of the data, or a limit on its damage, has not passed."""
     ELECTIONS = auto()
     """The system stores no data."""
     PROTOCOL = auto()
@@ -287,10 +293,12 @@ class _Proof(Enum):
 def _proof_of(run: StoredRun) -> _Proof:
     recording = run.recording
     checks = run.verdict.checks.values() if run.verdict else []
-    results = [check.result for check in checks if is_about_consistency(check)]
+    results = [check.result for check in checks if is_about_consistency(check) or check.rank is Rank.DATA]
     if not results:
         return _Proof.NOT_CHECKED
-    if Verdict.UNKNOWN in results or not recording.complete:
+    results += [threshold.result for threshold in run.thresholds if _limits_damage(threshold)]
+    has_waived_checks = run.verdict is not None and bool(run.verdict.waived)
+    if set(results) != {Verdict.PASS} or has_waived_checks or not recording.complete:
         return _Proof.UNDECIDED
     if recording.info.data_type in ELECTION_DATA_TYPES:
         return _Proof.ELECTIONS
@@ -299,6 +307,10 @@ def _proof_of(run: StoredRun) -> _Proof:
     if may_hide_loss(run) or DURABILITY in skipped_checks(recording):
         return _Proof.RESPONSES
     return _Proof.DATA
+
+
+def _limits_damage(threshold: ThresholdResult) -> bool:
+    return measures_damage(threshold.metric) and threshold.max is not None
 
 
 def _intact_data_clause(run: StoredRun) -> str:

@@ -3,6 +3,7 @@
     The system was down for 0.34–0.39 s, and 41 of 600 requests timed out.
     The system was down for 0.13–0.16 s, but requests waited, and none failed.
     The majority stayed up, but the minority had an outage of 1.00–1.06 s.
+    The worst region, dub, was down for 30.70–32.39 s; in all, 183 of 1780 requests failed.
 
 It tells both, because neither implies the other: requests can wait out an outage, and fail without one.
 """
@@ -13,19 +14,23 @@ from chaosctl.analysis.facts.run.steps import recorded_steps
 from chaosctl.analysis.findings.shown_outages import (
     ListedOutage,
     counted_outages,
+    fault_ended_before,
     faults_behind_downtime,
+    is_of_minority,
     kinds_down_longest,
     longest_outage,
-    outages_of_some_clients,
+    longest_outage_in,
+    worse_local_outage,
 )
 from chaosctl.analysis.findings.unclear_reads import unclear_reads
-from chaosctl.analysis.metrics.degradation import DegradedPeriod, degraded_periods
 from chaosctl.analysis.metrics.demand import Slice, demand_of
 from chaosctl.analysis.metrics.outage_estimate import OutageEstimate
 from chaosctl.analysis.metrics.outages import outages_of
+from chaosctl.faults.node_faults import Crash
+from chaosctl.faults.partition import Partition
 from chaosctl.faults.wording import name_nodes
 from chaosctl.recording.files.stored_run import StoredRun
-from chaosctl.recording.recording import Recording, cached_per_recording
+from chaosctl.recording.recording import Recording
 from chaosctl.reports.details.anomalies import failed_checks
 from chaosctl.reports.details.failed_requests import (
     counted_requests,
@@ -57,22 +62,22 @@ def clients_clause(run: StoredRun) -> str:
     outage, failures = outage_clause(run), _failures_clause(run)
     if not outage:
         return join_nonempty(", but ", requests_clause(run), "" if failures else _latency_clause(run))
-    if failures or _worse_local_outage(run.recording):
-        return join_nonempty(_link_to_failures(run.recording), outage, failures)
+    if failures or worse_local_outage(run.recording):
+        return join_nonempty(_link_to_failures(run), outage, failures)
     return f"{outage}, but requests waited, and none failed{_exception_for(run.recording)}"
 
 
-def _link_to_failures(recording: Recording) -> str:
+def _link_to_failures(run: StoredRun) -> str:
     """The count is of all requests, so it must not seem to belong to an outage of only one kind or one side."""
-    if kinds_down_longest(recording):
+    if kinds_down_longest(run.recording) or _outage_of_worst_region(run):
         return "; in all, "
-    return "; " if _worse_local_outage(recording) else ", and "
+    return "; " if worse_local_outage(run.recording) else ", and "
 
 
 def brief_clauses(run: StoredRun) -> list[str]:
     """Return the downtime and the availability in a few words, for a list with one line for each run."""
     availability = measured_text(run, "availability", overall_value(run, "availability"))
-    if not counted_outages(run.recording):
+    if not (counted_outages(run.recording) or _outage_of_worst_region(run)):
         return [f"{availability} succeeded"] if availability else []
     return [f"downtime {_downtime_text(run)}", f"{availability} succeeded" if _failures_clause(run) else "waited out"]
 
@@ -149,22 +154,53 @@ def _latency_clause(run: StoredRun) -> str:
 
 
 def outage_clause(run: StoredRun) -> str:
-    """Return the longest outage of the system, and one of some clients that was surely longer. It may be ""."""
+    """Return the outage of the worst region, or else that of the system. It is "" if all clients stayed up."""
     recording = run.recording
     if recording.info.load.is_scripted:
         return ""
-    system, local = downtime_subject(recording), _worse_local_outage(recording)
+    if regional := _outage_of_worst_region(run):
+        [region] = regional.homes
+        kind = f"for {kinds_text(regional.kinds)} requests, " if regional.kinds else ""
+        late = _after_fault_phrase(recording, regional.outage)
+        return f"{kind}the worst region, {region}, was down for {_downtime_text(run)}{late}"
+    return _system_outage_clause(run)
+
+
+def _system_outage_clause(run: StoredRun) -> str:
+    """Return the longest outage of the system, and one of some clients that was surely longer. It may be ""."""
+    recording = run.recording
+    system, local = downtime_subject(recording), worse_local_outage(recording)
     if not counted_outages(recording):
         return f"{system} stayed up, but {_local_outage_clause(run, local)}" if local else ""
 
     kinds = kinds_down_longest(recording)
     kind = f"for {kinds_text(kinds)} requests, " if kinds else ""
-    clause = f"{kind}{system} was down for {_length_of_longest_outage(run)}"
+    late = _after_fault_phrase(recording, longest_outage(recording))
+    clause = f"{kind}{system} was down for {_length_of_longest_outage(run)}{late}"
     if local is None:
         return clause
+    if late:  # In this order, the phrase cannot seem to be about both outages.
+        return f"{_local_outage_clause(run, local)}, and {clause}"
     if local.kinds not in ([], kinds):
         return f"{clause}, and {_local_outage_clause(run, local)}"
     return f"{clause}, and {_victims_of(recording, local)} for {outage_text(run, local.outage)}"
+
+
+def _outage_of_worst_region(run: StoredRun) -> ListedOutage | None:
+    """Return the outage behind the downtime of the run, if that is the downtime of one region."""
+    downtime = overall_value(run, "downtime")
+    return longest_outage_in(run.recording, downtime.region) if downtime and downtime.region else None
+
+
+def _after_fault_phrase(recording: Recording, outage: OutageEstimate | None) -> str:
+    """Return " after the partition had healed" if the outage began only then, and otherwise ""."""
+    period = fault_ended_before(recording, outage) if outage else None
+    if period is None:
+        return ""
+    fault = period.row.fault
+    if isinstance(fault, Crash):
+        return f" after the restart of {name_nodes(period.row.targets)}"
+    return f" after {fault.noun_phrase(None)} had {'healed' if isinstance(fault, Partition) else 'ended'}"
 
 
 def _local_outage_clause(run: StoredRun, local: ListedOutage) -> str:
@@ -174,7 +210,7 @@ def _local_outage_clause(run: StoredRun, local: ListedOutage) -> str:
 
 
 def _victims_of(recording: Recording, local: ListedOutage) -> str:
-    if _is_of_minority(recording, local.outage):
+    if is_of_minority(recording, local.outage):
         return "the minority"
     homes = [home for home in (*recording.info.nodes, *recording.info.regions) if home in local.homes]
     return f"the clients of {name_nodes(homes)}"
@@ -182,8 +218,8 @@ def _victims_of(recording: Recording, local: ListedOutage) -> str:
 
 def downtime_subject(recording: Recording) -> str:
     """Return whom `downtime` is about: "the majority" if a partition's minority fared otherwise, or "the system"."""
-    local = _worse_local_outage(recording)
-    is_minority_worse = local is not None and _is_of_minority(recording, local.outage)
+    local = worse_local_outage(recording)
+    is_minority_worse = local is not None and is_of_minority(recording, local.outage)
     if (is_minority_worse or _was_minority_served(recording)) and not has_many_faults(recording):
         return "the majority"
     return "the system"
@@ -202,25 +238,6 @@ def _was_minority_served(recording: Recording) -> bool:
 
 def _downtime_text(run: StoredRun) -> str:
     return measured_text(run, "downtime", overall_value(run, "downtime"))
-
-
-@cached_per_recording
-def _worse_local_outage(recording: Recording) -> ListedOutage | None:
-    local = max(outages_of_some_clients(recording), key=lambda listed: listed.outage.seconds, default=None)
-    # Amid many failures, some come in a row by chance. That is no outage of its own.
-    others_s = list(map(_lost_seconds, degraded_periods(recording)))
-    others_s += [outage.gap_s for outage in counted_outages(recording)]
-    return local if local and local.outage.seconds > max(others_s, default=0) else None
-
-
-def _lost_seconds(period: DegradedPeriod) -> float:
-    """Return the length of a full outage in which as many requests would have failed as in this partial one."""
-    return (period.end_ns - period.start_ns) / NS_PER_S * len(period.unserved) / period.due_count
-
-
-def _is_of_minority(recording: Recording, outage: OutageEstimate) -> bool:
-    has_sides = recording.info.has_quorum and bool(Phases.of(recording).named_sides)
-    return has_sides and any(map(outages_of(recording).is_cut_off, outage.missed))
 
 
 def _length_of_longest_outage(run: StoredRun) -> str:

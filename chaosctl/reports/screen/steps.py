@@ -138,6 +138,7 @@ def _evidence(recording: Recording, check: CheckResult, diagram: Diagram) -> lis
     """Return the evidence that has a time, in order."""
     clients = tuple({f"{row.client} " for row in recording.operations if row.client})
     elections = {term.start_ns: term.node for term in terms_of(recording)}
+    in_flight_ns = _arrivals_after_crash_ns(diagram)
     moments: list[_Moment] = []
     for time_ns, piece in _timed_pieces(recording, check, diagram):
         text = piece.untimed_text or piece.text
@@ -145,6 +146,8 @@ def _evidence(recording: Recording, check: CheckResult, diagram: Diagram) -> lis
             text = f"client {text}"
         if any(text == earlier.text for earlier in moments):
             text += " again"
+        if piece.operations and time_ns in in_flight_ns:
+            text += " (the response was in flight)"
         elected = elections.get(time_ns, "") if piece.events else ""
         moments.append(_Moment(time_ns, text, new_leader=elected))
     return moments
@@ -180,6 +183,19 @@ def _response_times_ns(diagram: Diagram) -> dict[int | None, int]:
         if response.senders[0] in crash.targets and response.time_ns <= crash.time <= response.arrived_ns:
             sent_ns[response.operation] = response.time_ns
     return sent_ns
+
+
+def _arrivals_after_crash_ns(diagram: Diagram) -> set[int]:
+    """Return when each response of the evidence arrived, if another node relayed it from one that crashed meanwhile."""
+    responses = [step for step in diagram.steps if isinstance(step, Arrow) and step.is_answer]
+    crashes = [fault.row for fault in diagram.faults if fault.row.is_crash_start]
+    relayed = {(each.senders[0], each.time_ns): each for each in responses if each.is_evidence}
+    arrivals_ns = set()
+    for original, crash in product(responses, crashes):
+        response = relayed.get((original.receivers[0], original.arrived_ns))
+        if response and original.senders[0] in crash.targets and original.time_ns <= crash.time <= response.arrived_ns:
+            arrivals_ns.add(response.arrived_ns)
+    return arrivals_ns
 
 
 def _findings(check: CheckResult) -> list[_Moment]:

@@ -14,7 +14,6 @@ from chaosctl.analysis.facts.run.phases import ALL, BEFORE, FAULTS, Phases
 from chaosctl.analysis.findings.shown_outages import kinds_down_longest
 from chaosctl.analysis.metrics.failover import is_failover_time_from_fault
 from chaosctl.recording.files.stored_run import StoredRun
-from chaosctl.recording.recording import Recording
 from chaosctl.reports.details.tables import overall_value
 from chaosctl.reports.screen.blocks import ValueTable
 from chaosctl.reports.screen.clients import downtime_subject
@@ -39,7 +38,7 @@ def table_of(run: StoredRun) -> ValueTable | None:
         cells = [_cell(run, name, phase) for phase in phases]
         if set(cells) - {"", NO_VALUE}:
             rows.append([printable(name), *cells])
-    words = {"downtime": _meaning_of_downtime(run.recording), "dropped-requests": "cut off in flight by SIGTERM"}
+    words = {"downtime": _meaning_of_downtime(run), "dropped-requests": "cut off in flight by SIGTERM"}
     words["lease-overrun"] = "lock refused after its lease"
     words |= run.recording.info.contract.cost_metrics
     if "failover-time" in names and not is_failover_time_from_fault(run.recording):
@@ -48,7 +47,10 @@ def table_of(run: StoredRun) -> ValueTable | None:
     return ValueTable([PHASE_HEADINGS[phase] for phase in phases], rows, meanings) if rows else None
 
 
-def _meaning_of_downtime(recording: Recording) -> str:
+def _meaning_of_downtime(run: StoredRun) -> str:
+    recording, downtime = run.recording, overall_value(run, "downtime")
+    if downtime and downtime.region:
+        return f"longest outage in {downtime.region}" if downtime.value else "longest outage in any region"
     if kinds := kinds_down_longest(recording):
         return f"longest outage for {kinds_text(kinds)}"
     return f"longest outage of {downtime_subject(recording)}"

@@ -11,6 +11,8 @@ from chaosctl.reports.wording.numbers import TIMED_OUT, TIMED_OUT_AT_LIMIT, boun
 from chaosctl.reports.wording.threshold_text import limits_on
 
 NOT_MEASURED = "not measured"
+ALL_DATA_TEXT = "all data"
+WITHOUT_ISOLATED = "without the isolated minority"
 
 PHASE_HEADINGS = {"before": "before", "faults": "during faults", "after": "after", "all": "whole run"}
 
@@ -23,7 +25,7 @@ def measured_text(run: StoredRun, metric: str, measured: MeasuredValue | Thresho
     if measured is None or measured.value is None or run.metrics is None:
         return ""
     if any(value.extra.get(ALL_DATA) for value in run.metrics.values_of(metric)):  # Such a metric has one value.
-        return "all data"
+        return ALL_DATA_TEXT
     text = number_text(run, metric, measured, run.metrics[metric].unit if metric in run.metrics else "")
     if isinstance(measured, MeasuredValue):
         return TIMED_OUT if measured.is_timeout else text
@@ -35,7 +37,7 @@ def measured_text(run: StoredRun, metric: str, measured: MeasuredValue | Thresho
 def excluded_clients_text(run: StoredRun, threshold: ThresholdResult) -> str:
     """Return whose outage a threshold has not counted, or "" if all clients count."""
     is_excluding = excludes_isolated_clients(threshold, run.recording, run.experiment.workload.regions)
-    return "without the isolated minority" if is_excluding else ""
+    return WITHOUT_ISOLATED if is_excluding else ""
 
 
 def _source_of(threshold: ThresholdResult, metrics: RunMetrics, regions: Sequence[str]) -> MeasuredValue:

@@ -7,37 +7,35 @@ Each explanation needs an event of this run, such as a failover after a lost wri
 because a design that can lose writes in one way may have lost them in another.
 """
 
-from collections import Counter
 from collections.abc import Iterable, Iterator
 from dataclasses import replace as replace_recording
 
 from msgspec.structs import replace
 
 from chaosctl.analysis.checks import DURABILITY
-from chaosctl.analysis.facts.consensus.leadership import Overlap, overlaps_of, terms_of
+from chaosctl.analysis.facts.consensus.leadership import terms_of
 from chaosctl.analysis.facts.consensus.quorums import quorum_at
 from chaosctl.analysis.facts.run.node_lifetimes import nodes_down_at, nodes_with_disk_loss
 from chaosctl.analysis.facts.run.phases import FaultPeriod, Phases
 from chaosctl.analysis.facts.run.separate_nodes import are_nodes_separate
 from chaosctl.analysis.facts.run.steps import fatal_last_power_cut
 from chaosctl.analysis.facts.visibility import visibility_of
-from chaosctl.analysis.facts.visibility.reported_losses import older_winners
 from chaosctl.analysis.findings.blame import blame_of, last_fault_before
-from chaosctl.analysis.findings.losses import Miss, losses_of
+from chaosctl.analysis.findings.loss_events import StaleSuccessor, loss_events_of
 from chaosctl.analysis.findings.onset import onset_of
-from chaosctl.analysis.findings.shown_outages import longest_outage
+from chaosctl.analysis.findings.shown_outages import fault_ended_before, longest_outage
 from chaosctl.analysis.metrics.consistency import lost_writes
 from chaosctl.analysis.verdict.accepted_losses import apply_accepted_losses
 from chaosctl.faults.node_faults import Crash
 from chaosctl.node.file_points import Reversion, describe_point
-from chaosctl.node.pattern import LossEvent
 from chaosctl.recording.event_types.runner import FileReverted, PointReached, StepJudged, WriteTorn
 from chaosctl.recording.events import events_of
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.files.verdict_document import CheckResult, Rank, Verdict
-from chaosctl.recording.recording import Recording, cached_per_recording
+from chaosctl.recording.recording import Recording
 from chaosctl.reports.details.anomalies import failed_checks, main_anomaly
 from chaosctl.reports.screen.blocks import DETAIL, NoteLine
+from chaosctl.reports.wording.formatting import time_text
 from chaosctl.support.text import printable
 
 REVERSIONS: dict[Reversion, str] = {
@@ -66,7 +64,7 @@ def why_notes(run: StoredRun) -> list[NoteLine]:
     if DURABILITY in failed_checks(run) and not nodes_with_disk_loss(run.recording):  # That is no trade-off.
         notes += [NoteLine("Why", _why_lost(run.recording)), NoteLine("Accept", _accepting_threshold(run))]
     if not main_anomaly(run):  # Below the steps, it would seem to explain the damage.
-        notes.append(NoteLine("Why", _why_no_failover(run.recording)))
+        notes.append(NoteLine("Why", _why_no_failover(run.recording) or _why_after_fault(run.recording)))
     return [NoteLine(label, printable(text)) for label, text in notes if text]
 
 
@@ -88,38 +86,14 @@ def _why_replicas_differ(recording: Recording) -> str:
 
 
 def _why_lost(recording: Recording) -> str:
-    """Return the explanation that fits the most lost writes, or "" if none fits any."""
-    counts = Counter(filter(None, (_explanation_of(recording, loss) for loss in losses_of(recording))))
-    return max(counts, key=counts.__getitem__, default="")
-
-
-def _explanation_of(recording: Recording, loss: Miss) -> str:
-    acknowledged_ns = loss.write.ended_ns
-    terms = terms_of(recording)
-    leaders = {term.node for term in terms if term.start_ns <= acknowledged_ns <= term.end_ns}
-    successors = {term.node for term in terms if acknowledged_ns < term.start_ns <= loss.read.ended_ns} - leaders
-    if len(successors) == 1 and successors <= nodes_down_at(recording, acknowledged_ns):
-        return f"{min(successors)} became leader with a stale copy: it missed writes while down."
-
-    has_happened: dict[LossEvent, bool] = {
-        "two-leaders": any(start_ns <= acknowledged_ns <= end_ns for start_ns, end_ns, _ in _overlaps(recording)),
-        "failover": bool(successors),
-        "crash": any(fault.row.is_crash_start and fault.start_ns > loss.write.sent_ns for fault in loss.candidates),
-        "conflict": loss.write.invoked.index in _conflict_losers(recording),
-    }
-    trade_offs = recording.info.contract.loss_trade_offs
-    return next((trade_offs[event] for event in has_happened if has_happened[event] and event in trade_offs), "")
-
-
-@cached_per_recording
-def _overlaps(recording: Recording) -> list[Overlap]:
-    return overlaps_of(recording, only_running=True)
-
-
-@cached_per_recording
-def _conflict_losers(recording: Recording) -> set[int]:
-    """Return the invocations of the writes that gave way to an older one."""
-    return {conflict.loser.invocation_index for conflict in older_winners(recording, visibility_of(recording).writes)}
+    """Return a sentence for each way in which writes were lost, or "" if nothing explains any."""
+    sentences = []
+    for event in loss_events_of(recording):
+        if isinstance(event, StaleSuccessor):
+            sentences.append(f"{event.node} became leader with a stale copy: it missed writes while down.")
+        else:
+            sentences.append(recording.info.contract.loss_trade_offs[event])
+    return " ".join(dict.fromkeys(sentences))
 
 
 def _accepting_threshold(run: StoredRun) -> str:
@@ -208,6 +182,21 @@ def _last_file_calls(run: StoredRun) -> Iterator[str]:
         for reached in own_passes[-1:]:
             calls = ", ".join(reached.file_calls[-MAX_FILE_CALLS:]) or "none"
             yield f"{reached.node} crashed {describe_point(reached.point)}. Its last file system calls: {calls}."
+
+
+# An outage after a fault.
+
+
+def _why_after_fault(recording: Recording) -> str:
+    """Return which leader stepped down if the longest outage began only after its fault, and otherwise ""."""
+    outage = longest_outage(recording)
+    fault = fault_ended_before(recording, outage) if outage else None
+    if outage is None or fault is None:
+        return ""
+    for term in terms_of(recording):
+        if term.is_over and fault.end_ns <= term.end_ns <= outage.end_ns:
+            return f"{term.node} stepped down as leader at {time_text(term.end_ns)}, after the fault had ended."
+    return ""
 
 
 # An outage without a failover.

@@ -27,15 +27,17 @@ from typing import Any
 from msgspec.structs import replace
 
 from chaosctl.analysis.checks import DURABILITY
+from chaosctl.analysis.verdict.thresholds import holds_in_each_region, threshold_of
+from chaosctl.faults.wording import name_nodes
 from chaosctl.recording.files.measurements import REGION_PREFIX, MeasuredValue, MetricKey
-from chaosctl.recording.files.search_documents import SeedGroup, SweepDocument, SweptThreshold
+from chaosctl.recording.files.search_documents import LocalOutage, SeedGroup, SweepDocument, SweptThreshold
 from chaosctl.recording.files.verdict_document import ThresholdResult, Verdict
 from chaosctl.reports.details.anomalies import found_anomalies, main_anomaly
 from chaosctl.reports.screen.answer import data_clause, partial_reads_clause
 from chaosctl.reports.screen.blocks import GateLine, NextCommand, NoteLine, Screen, StepLine, ValueTable
 from chaosctl.reports.screen.gate import NO_THRESHOLDS, injected_line, listed
 from chaosctl.reports.screen.table import METRICS_BY_PHASE
-from chaosctl.reports.screen.values import NOT_MEASURED
+from chaosctl.reports.screen.values import ALL_DATA_TEXT, NOT_MEASURED, WITHOUT_ISOLATED
 from chaosctl.reports.searches.search_screen import (
     counted,
     experiment_command,
@@ -148,12 +150,27 @@ def _clients_sentence(document: SweepDocument) -> str:
         return f"The slowest failover took {_cell(document, 'failover-time/all', 'max')}." if has_failover else ""
     share = _cell(document, "availability/all", "min")
     has_failures = metrics["availability/all"]["min"] < 1
+    length = _cell(document, "downtime/all", "max")
+    if local := document.get("local_outage"):
+        return f"{_local_outage_sentence(document, local)} In the worst seed, {share} of the requests succeeded."
     if not metrics["downtime/all"]["max"]:
         return f"The system stayed up, and {share} of the requests succeeded in the worst seed."
-    length = _cell(document, "downtime/all", "max")
+    if region := document.get("worst_region"):
+        return f"At worst, the region {region} was down for {length}, and {share} of all requests succeeded."
     if has_failures:
         return f"At worst, {share} of the requests succeeded, and the longest outage lasted {length}."
     return f"The longest downtime was {length}, but requests waited, and availability stayed at {share}."
+
+
+def _local_outage_sentence(document: SweepDocument, local: LocalOutage) -> str:
+    """Return the longest outage of only some clients, beside the downtime that leaves it out."""
+    system, victims = "the system", f"the clients of {name_nodes(local['homes'])}"
+    if local["is_minority"]:
+        system, victims = "the majority", "the minority"
+    length = _number(document, "downtime", "s", local["bounds"], is_open=local["is_lower_bound"])
+    if not document["metrics"]["downtime/all"]["max"]:
+        return f"{system.capitalize()} stayed up, but {victims} had an outage of {length} at worst."
+    return f"At worst, {system} was down for {_cell(document, 'downtime/all', 'max')}, and {victims} for {length}."
 
 
 # The gate.
@@ -184,6 +201,8 @@ def threshold_line(document: SweepDocument, threshold: SweptThreshold) -> GateLi
     if threshold["worst"].value is None or not threshold["worst"].samples:
         return GateLine(Verdict.UNKNOWN, name, NOT_MEASURED)
     value = _worst_value(document, threshold)
+    if document.get("excludes_isolated_clients") and holds_in_each_region(threshold_of(threshold["worst"])):
+        value += f", {WITHOUT_ISOLATED}"
     total = _runs_text(document, threshold["passed"] + threshold["failed"] + threshold["unknown"])
     if threshold["failed"]:
         return GateLine(Verdict.FAIL, name, f"{value}, missed in {threshold['failed']:,} of {total}")
@@ -197,22 +216,26 @@ def _worst_value(document: SweepDocument, threshold: SweptThreshold) -> str:
     worst = threshold["worst"]
     key = f"{worst.metric}/all"
     bounds = worst.bounds or [worst.value or 0] * 2
+    region = _worst_region(document, worst)
+    place = f" in {printable(region)}" if region else ""
+    if document["metrics"].get(key, {}).get("all_data"):
+        return f"{ALL_DATA_TEXT} at worst"
     if (spread := document["metrics"].get(key)) and not threshold["unknown"]:  # That has wider bounds.
         best, _median, last = _best_to_worst(spread)
         for quantile, words in ((last, "at worst"), (best, "at best")):  # A threshold may demand damage.
             is_as_wide = spread.get("upper_bounds", spread)["max"] >= max(worst.bounds, default=0)
             if spread[quantile] == worst.value and is_as_wide:
-                return f"{_cell(document, key, quantile, TIMED_OUT_AT_LIMIT)} {words}"
+                return f"{_cell(document, key, quantile, TIMED_OUT_AT_LIMIT)}{place} {words}"
     number = _number(document, worst.metric, threshold["unit"], bounds, is_open=worst.is_lower_bound)
-    if region := _worst_region(document, worst):
-        return f"{number} in {printable(region)} at worst"
-    return f"{number} at worst"
+    return f"{number}{place} at worst"
 
 
 def _worst_region(document: SweepDocument, worst: ThresholdResult) -> str:
     """Return the region from which a threshold has got a downtime that all clients together never had, or ""."""
     if worst.metric != "downtime" or worst.side or worst.region:
         return ""
+    if document["metrics"].get("downtime/all", {}).get("max") == worst.value:
+        return document.get("worst_region", "")
     selection = MeasuredValue(None, phase=worst.phase, f=worst.f or "", fault=worst.fault or "")
     parts = chain.from_iterable(MetricKey.parse(name).slices for name in document["metrics"])
     regions = [part.removeprefix(REGION_PREFIX) for part in parts if part.startswith(REGION_PREFIX)]
@@ -257,6 +280,8 @@ def _best_to_worst(spread: Mapping[str, Any]) -> tuple[str, str, str]:
 def _cell(document: SweepDocument, key: str, quantile: str, timed_out: str = TIMED_OUT) -> str:
     """Return a quantile. `timed_out` is the text of a timeout, in which "{}" stands for its length."""
     spread = document["metrics"][key]
+    if quantile in spread.get("all_data", ()):
+        return ALL_DATA_TEXT
     bounds = [spread.get(side, spread)[quantile] for side in ("lower_bounds", "upper_bounds")]
     is_open = quantile in spread.get("at_least", ())
     number = _number(document, MetricKey.parse(key).metric, spread["unit"], bounds, is_open=is_open)

@@ -8,6 +8,7 @@ from collections.abc import Callable, Generator, Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass
 from functools import partial
+from multiprocessing import current_process
 from pathlib import Path
 from typing import Self, TypedDict
 
@@ -62,7 +63,8 @@ def repeat(
     `work`, the jobs and the results must be picklable. An error in a job gives a `JobFailure`.
     """
     done = 0
-    worker_count = min(len(jobs), core_count())
+    is_in_worker = current_process().daemon  # Such a process may not start others.
+    worker_count = 1 if is_in_worker else min(len(jobs), core_count())
     if worker_count > 1 and len(jobs) * rows_per_run >= MIN_PARALLEL_ROWS:
         pool = Pool(partial(_work_in_worker, work, dump(experiment), jobs), workers=worker_count)
         finished: dict[int, ResultT | JobFailure] = {}

@@ -8,6 +8,7 @@ from chaosctl.runner.planning import load_plan
 from chaosctl.runner.run import run_in_simulation
 from chaosctl.search.pool import simulation_pool
 from chaosctl.search.pool.local import JobFailure
+from chaosctl.search.repeats.causes import prove_causes
 from chaosctl.support.errors import RunError
 
 SavedRun = tuple[Path, int]
@@ -28,4 +29,7 @@ def record_files(runs: Iterable[SavedRun], workers: int | None) -> dict[SavedRun
 def _record(run: SavedRun) -> Path:
     file, seed = run
     plan = load_plan(file, seed=seed, overrides=(), simulate=True)
-    return run_in_simulation(plan, file.with_suffix("")).saved().folder
+    result = run_in_simulation(plan, file.with_suffix(""))
+    folder = result.saved().folder
+    prove_causes(plan, folder, result.recording.faults)  # As `chaosctl run` does, so that both tell the same story.
+    return folder

@@ -3,6 +3,7 @@
 import math
 from collections import Counter
 from collections.abc import Iterable, Mapping
+from operator import itemgetter
 from pathlib import Path
 from typing import Any, NotRequired, TypedDict
 
@@ -38,6 +39,7 @@ class MetricSpread(TypedDict):
     max: float
     at_least: NotRequired[list[str]]
     timed_out: NotRequired[list[str]]
+    all_data: NotRequired[list[str]]
     lower_bounds: NotRequired[dict[str, float]]
     upper_bounds: NotRequired[dict[str, float]]
 
@@ -65,7 +67,7 @@ def as_document(state: Sweep, failure_folders: Mapping[str, Path]) -> SweepDocum
         seeds_per_s = (len(state.results) - state.resumed_count) / state.wall_s
         simulated_s_per_s = state.simulated_s / state.wall_s
 
-    return {
+    document: SweepDocument = {
         "schema": SCHEMA_VERSION,
         "experiment": state.experiment.name,
         "subject": _subject(state),
@@ -112,6 +114,25 @@ def as_document(state: Sweep, failure_folders: Mapping[str, Path]) -> SweepDocum
         "seeds_per_s": seeds_per_s,
         "simulated_s_per_s": simulated_s_per_s,
     }
+    if not state.options.is_exploration:
+        _add_worst_outages(document, state.results)
+    return document
+
+
+def _add_worst_outages(document: SweepDocument, results: list[SeedResult]) -> None:
+    """Add whom the longest downtime has hit, and what it leaves out, so that a sweep says as much as its runs."""
+    measured = [result for result in results if result.downtime_key in result.metrics]
+    if not measured:
+        return
+    worst = max(measured, key=lambda result: (result.metrics[result.downtime_key], -result.seed))
+    if worst.worst_region:
+        document["worst_region"] = worst.worst_region
+    local_outages = [result.local_outage for result in measured if result.local_outage]
+    longest = max(local_outages, key=itemgetter("seconds", "bounds", "homes"), default=None)
+    if longest and longest["seconds"] > worst.metrics[worst.downtime_key]:
+        document["local_outage"] = longest
+    if any(result.excludes_isolated_clients for result in measured):
+        document["excludes_isolated_clients"] = True
 
 
 def _notes(state: Sweep) -> list[str]:
@@ -222,15 +243,17 @@ def _distribution(name: str, results: list[SeedResult]) -> MetricSpread:
     Some seeds may have only a lower bound, and `at_least` then lists the quantiles whose true value may be higher. If
     seeds have two bounds, `lower_bounds` and `upper_bounds` give their quantiles, which enclose the true ones.
     """
-    values, highest_possible, lows, highs = [], [], [], []
+    values, highest_possible, lows, highs, with_all_data = [], [], [], [], []
     for result in results:
-        if name not in result.metrics:
+        key = result.downtime_key if name == "downtime/all" else name
+        if key not in result.metrics:
             continue
-        value = result.metrics[name]
+        value = result.metrics[key]
         values.append(value)
-        highest_possible.append(math.inf if name in result.lower_bounds else value)
-        lows.append(result.shortest.get(name, value))
-        highs.append(max(lows[-1], result.upper_bounds.get(name, value)))
+        highest_possible.append(math.inf if key in result.lower_bounds else value)
+        with_all_data.append(math.inf if key in result.all_data else value)
+        lows.append(result.shortest.get(key, value))
+        highs.append(max(lows[-1], result.upper_bounds.get(key, value)))
 
     measured, at_most = _quantiles(values), _quantiles(highest_possible)
     metric = load(MetricKey.parse(name).metric)
@@ -250,9 +273,15 @@ def _distribution(name: str, results: list[SeedResult]) -> MetricSpread:
     timeouts = {result.metrics[name] for result in results if name in result.timeouts}
     if timed_out := [quantile for quantile in QUANTILES if measured[quantile] in timeouts]:
         distribution["timed_out"] = timed_out
+    if all_data := _infinite_quantiles(with_all_data):
+        distribution["all_data"] = all_data
     if lows != highs:
         distribution["lower_bounds"], distribution["upper_bounds"] = _quantiles(lows), _quantiles(highs)
     return distribution
+
+
+def _infinite_quantiles(values: Iterable[float]) -> list[str]:
+    return [quantile for quantile, value in _quantiles(values).items() if value == math.inf]
 
 
 def _quantiles(values: Iterable[float]) -> dict[str, float]:
