@@ -9,6 +9,7 @@ Each picture is a screenshot of a real HTML report, of which only some parts are
 
 import base64
 import contextlib
+import re
 import shutil
 import subprocess
 import sys
@@ -54,10 +55,12 @@ FIRST_SCREEN = View(".screen", width_px=1366)
 THUMBNAIL = View(f".top h1, {DIAGRAM.parts}", max_height_px=480, scale=0.75)
 """For the gallery: the verdict, and the beginning of the sequence diagram."""
 
-SPLIT_BRAIN = "split-brain/no-quorum"
+FAILOVER = "failover.toml"
+"""The file that the README asks its reader to save, which is its first block of TOML."""
+
 PICTURES = {
-    "report": ([SPLIT_BRAIN], FIRST_SCREEN),
-    "split-brain": ([SPLIT_BRAIN], DIAGRAM),
+    "report": ([FAILOVER], FIRST_SCREEN),
+    "split-brain": (["split-brain/no-quorum"], DIAGRAM),
     "standby": ([f"leader-workers/{name}" for name in ("no-standby", "cold-automatic", "hot-automatic")], OVER_TIME),
     "cap": (["cap/multi-paxos", "cap/eventual"], OVER_TIME),
     "xa": (["two-phase-commit/coordinator-crash"], DIAGRAM),
@@ -93,16 +96,18 @@ def main(word: str) -> None:
 
 
 def sample() -> str:
-    """Return the HTML report of a split brain."""
-    _, html = report_of(SPLIT_BRAIN)
+    """Return the HTML report that the README pictures."""
+    _, html = report_of(FAILOVER)
     return html
 
 
 def report_of(experiment: str) -> tuple[RunResult, str]:
-    """Simulate a built-in experiment, and return the run with its HTML report."""
-    plan = load_plan(library.find_experiment(experiment), seed=None, overrides=(), simulate=True)
+    """Simulate a built-in experiment or `FAILOVER`, and return the run with its HTML report."""
     results = Path("results")
+    toml_blocks = re.findall(r"```toml\n(.*?)```", (ROOT / "README.md").read_text("utf-8"), re.DOTALL)
     with tempfile.TemporaryDirectory() as folder, contextlib.chdir(folder):
+        Path(FAILOVER).write_text(toml_blocks[0], "utf-8")
+        plan = load_plan(library.find_experiment(experiment), seed=None, overrides=(), simulate=True)
         run = run_in_simulation(plan, results)
         folder_of_run = find_runs([plan.experiment.name], results)[0]
         prove_causes(plan, folder_of_run, run.recording.faults)

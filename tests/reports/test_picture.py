@@ -1,4 +1,4 @@
-"""The picture of a report in the guide is up to date.
+"""The picture of a report in the README is up to date.
 
 scripts/draw_report.py runs an experiment, saves its HTML report as a sample, and takes a screenshot of that sample.
 Pixels depend on the fonts of a machine, so the test compares the words of the saved sample with those of a new one.
@@ -21,7 +21,7 @@ def test_picture_is_current():
     pictured = summary_words(draw_report.SAMPLE.read_text(encoding="utf-8"))
     current = summary_words(draw_report.sample())
 
-    assert "FAILED" in pictured
+    assert pictured[:2] == ["✗", "FAIL"]
     assert pictured == current, "the picture is stale: python scripts/draw_report.py"
 
 
