@@ -69,7 +69,7 @@ def screen_markdown(screen: Screen, first_block: str = "") -> str:
     blocks += [heading, escape(", ".join(subject)), answer, first_block]
     if screen.matrix:
         notes = [f"- {escape(label)}: {escape(text)}" for label, text in [*screen.main_notes, *screen.commands]]
-        blocks += [_matrix_table(screen.matrix), "\n".join(notes)]
+        blocks += [escape(screen.matrix.caption), _matrix_table(screen.matrix), "\n".join(notes)]
     elif other_blocks:
         blocks.append(code_block(other_blocks))
     return join_nonempty("\n\n", *blocks) + "\n"

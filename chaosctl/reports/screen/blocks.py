@@ -110,6 +110,8 @@ class MatrixFact(NamedTuple):
 class Matrix(NamedTuple):
     """Designs against faults."""
 
+    caption: str
+    """What the first line of each cell and the headings mean."""
     headings: Sequence[tuple[str, str]]
     """The name of each fault, and how often it strikes for how long."""
     rows: Sequence[MatrixRow]

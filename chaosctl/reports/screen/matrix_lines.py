@@ -1,9 +1,15 @@
-"""Draws a `Matrix` as lines of text. Columns that do not fit beside each other continue in a further block.
+"""Draws a `Matrix` as lines of text. Faults that do not fit beside each other continue in a further block.
 
               leader-crash  link-cut       per year  nodes  write
               4 × 30 min    6 × 10 min                      p99
 hot           ✓ 0.6–1.4 s   ✗ 0.6–1.4 s        11 s      2  62 ms
   writes lost                 10 min         60 min
+
+The last columns say nothing about a fault. If they do not fit, they become a short table of their own:
+
+           hot    cold
+nodes      2      2
+write p99  62 ms  31 ms
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -12,7 +18,7 @@ from itertools import chain
 from rich.text import Text
 
 from chaosctl.recording.files.verdict_document import Verdict
-from chaosctl.reports.screen.blocks import PER_YEAR, Matrix
+from chaosctl.reports.screen.blocks import PER_YEAR, Matrix, MatrixFact
 from chaosctl.reports.wording.symbols import Symbols
 from chaosctl.support.text import text_width
 
@@ -34,15 +40,37 @@ def matrix_lines(matrix: Matrix, width: int, symbols: Symbols, styles: Mapping[V
     facts = [_fact_column(matrix, heading, symbols, styles) for heading in matrix.facts]
 
     labels, name_width = _labels(matrix)
-    blocks = _blocks(columns, facts, width - name_width)
+    room = width - name_width
+    facts_below = _facts_by_design(matrix, symbols, styles)
+    if len(_blocks(columns, facts, room)) > 1 and all(line.cell_len <= width for line in facts_below):
+        facts = []
+    blocks = _blocks(columns, facts, room)
     lowered_facts = [[Text(), *column] for column in facts]
-    with_broken_names = _blocks(list(map(_with_broken_name, columns)), lowered_facts, width - name_width)
+    with_broken_names = _blocks(list(map(_with_broken_name, columns)), lowered_facts, room)
     if len(with_broken_names) < len(blocks):
         blocks = with_broken_names
+
+    yield Text(symbols.spell(matrix.caption))
     for number, block in enumerate(blocks):
         if number:
             yield Text()
         yield from _block_lines(block, labels, name_width)
+    if matrix.facts and not facts:
+        yield Text()
+        yield from facts_below
+
+
+def _facts_by_design(matrix: Matrix, symbols: Symbols, styles: Mapping[Verdict | None, str]) -> list[Text]:
+    """Return the lines of a table with a row for each fact, and a column for each design."""
+    labels = [" ".join(heading).strip() for heading in matrix.facts]
+    columns = []
+    for row, *facts in zip(matrix.rows, *matrix.facts.values(), strict=True):
+        columns.append([Text(row.name), *(_fact_text(fact, symbols, styles) for fact in facts)])
+    label_width = max((text_width(label + GAP) for label in labels), default=0)
+    lines = list(_block_lines(columns, labels, label_width))
+    for line in lines:
+        line.rstrip()
+    return lines
 
 
 def _labels(matrix: Matrix) -> tuple[list[str], int]:
@@ -69,11 +97,15 @@ def _fact_column(
     matrix: Matrix, heading: tuple[str, str], symbols: Symbols, styles: Mapping[Verdict | None, str]
 ) -> Column:
     column = [Text(symbols.spell(part)) for part in heading]
-    for row, (text, result) in zip(matrix.rows, matrix.facts[heading], strict=True):
-        sign = Text(f"{symbols.verdicts[result]} ", styles[result]) if result else Text()
-        column += [Text.assemble(sign, symbols.spell(text)), *(Text() for _ in row.further_lines)]
+    for row, fact in zip(matrix.rows, matrix.facts[heading], strict=True):
+        column += [_fact_text(fact, symbols, styles), *(Text() for _ in row.further_lines)]
     has_signs = any(fact.result for fact in matrix.facts[heading])
     return column if has_signs else _aligned_right(column)
+
+
+def _fact_text(fact: MatrixFact, symbols: Symbols, styles: Mapping[Verdict | None, str]) -> Text:
+    sign = Text(f"{symbols.verdicts[fact.result]} ", styles[fact.result]) if fact.result else Text()
+    return Text.assemble(sign, symbols.spell(fact.text))
 
 
 def _aligned_right(column: Column) -> Column:

@@ -7,6 +7,7 @@
 availability, latency and throughput. Within one metric, the larger difference comes first.
 """
 
+import math
 from collections import Counter
 from collections.abc import Sequence
 from typing import NamedTuple
@@ -14,8 +15,9 @@ from typing import NamedTuple
 from chaosctl.analysis.facts.run.phases import ALL, FAULTS
 from chaosctl.analysis.metrics import ANOMALY_METRICS, INTERNAL_WORK, METRICS, measures_damage
 from chaosctl.experiment.model import SIDES
-from chaosctl.recording.files.search_documents import ColumnSummary, ComparedMetric, CompareDocument
+from chaosctl.recording.files.search_documents import ColumnSummary, ColumnValue, ComparedMetric, CompareDocument
 from chaosctl.reports.wording.formatting import PHASE_LABELS, slice_label
+from chaosctl.reports.wording.metric_names import MEASURED_UNITS, metric_noun
 from chaosctl.reports.wording.numbers import TIMED_OUT, at_least_text, bounds_text, value_text
 from chaosctl.support.text import as_sentence, printable
 
@@ -29,9 +31,10 @@ SENTENCES = {
     "lost-writes": "{worse} lost {bad} acknowledged {writes}{scope}, and {better} {good}.",
     "stale-reads": "{worse} returned stale data in {bad} of its reads{scope}, and {better} in {good}.",
     "downtime": "{worse} was down for {bad}{scope}, and {better} for {good}.",
+    "availability": "{worse} completed {bad} of the requests{scope}, and {better} {good}.",
 }
-ANY_SENTENCE = "{metric}{scope} was {bad} with {worse}, and {good} with {better}."
-TIMEOUT_SENTENCE = "{worse} had requests that timed out{scope}, and {name} was {good} with {better}."
+ANY_SENTENCE = "{the} {noun}{scope} was {bad} with {worse}, and {good} with {better}."
+TIMEOUT_SENTENCE = "{worse} had requests that timed out{scope}, whereas the {noun} of {better} was {good}."
 
 
 class Contrast(NamedTuple):
@@ -71,9 +74,9 @@ def answer_of(document: CompareDocument, names: Sequence[str]) -> Conclusion:
     elif len(names) == 1:
         return Conclusion(f"{names[0]} passed, and is the only variant.")
     elif named and not asked_for:
-        return Conclusion(printable(f"No difference stands out from the noise, for clients or for {', '.join(named)}."))
+        return Conclusion(printable(f"No variant was clearly better, for clients or in {', '.join(named)}."))
     elif not ranked:
-        return Conclusion("No difference stands out from the noise.")
+        return Conclusion("No variant was clearly better than another.")
     elif ranked[0].metric in INTERNAL_WORK:
         loser, opening = None, "For clients, no variant was clearly better."
         told = seconds = ranked[:1]
@@ -166,8 +169,17 @@ def cell_text(row: ComparedMetric, column: int, seeds: int) -> str:
     elif value["upper_bound"]:
         text = bounds_text((value["lower_bound"], max(value["lower_bound"], value["upper_bound"])), unit)
     else:
-        text = value_text(value["median"], unit)
+        text = value_text(_median_in_whole_numbers(value, unit), unit)
     return text if value["seeds"] == seeds else f"{text} ({value['seeds']} of {seeds} seeds)"
+
+
+def _median_in_whole_numbers(value: ColumnValue, unit: str) -> float:
+    """Return the median, but no half of something that is counted, such as 0.5 lost writes.
+
+    With an even number of seeds, any value between the two in the middle is a median. Rounding up hides no damage.
+    """
+    is_count = unit not in MEASURED_UNITS and value["min"] % 1 == value["max"] % 1 == 0
+    return math.ceil(value["median"]) if is_count and value["median"] % 1 == 1 / 2 else value["median"]
 
 
 def _contrast_sentence(
@@ -181,8 +193,8 @@ def _contrast_sentence(
     worse = row["values"][contrast.worse]
     template = TIMEOUT_SENTENCE if worse and worse.get("timed_out") else SENTENCES.get(contrast.metric, ANY_SENTENCE)
     return (f"But {template}" if is_reversal else template).format(
-        name=contrast.metric,
-        metric=contrast.metric if is_reversal else contrast.metric.capitalize(),
+        the="the" if is_reversal else "The",
+        noun=metric_noun(contrast.metric, row["unit"]),
         scope="".join(scope),
         worse=names[contrast.worse],
         better=names[contrast.better],

@@ -1,7 +1,7 @@
 """The screen of `chaosctl compare`, which runs several variants of an experiment with the same seeds.
 
     ✓ COMPARED  raft-crash  ·  2 variants, simulated, medians of 20 seeds
-      Latency-p50 was 12 ms with nodes=3, and 4 ms with nodes=1.
+      The median latency was 12 ms with nodes=3, and 4 ms with nodes=1.
 
     ✓ all variants     passed
 
@@ -21,6 +21,7 @@ from chaosctl.analysis.checks import DURABILITY
 from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.facts.run.phases import ALL, FAULTS
 from chaosctl.analysis.metrics import ANOMALY_METRICS, measures_damage
+from chaosctl.experiment.suggestions import join_names
 from chaosctl.recording.files.search_documents import ColumnSummary, ComparedMetric, CompareDocument, Series
 from chaosctl.recording.files.verdict_document import Verdict
 from chaosctl.reports.screen import layout
@@ -52,7 +53,7 @@ from chaosctl.reports.wording.symbols import UNICODE
 from chaosctl.search.compare.differences import is_shown_on_request
 from chaosctl.search.compare.names import variant_names
 from chaosctl.support.errors import ExitCode
-from chaosctl.support.grouping import first_of_each
+from chaosctl.support.grouping import first_of_each, grouped
 from chaosctl.support.text import printable
 from chaosctl.support.units import to_ns
 
@@ -64,9 +65,7 @@ HEADLINES = {
     ExitCode.INTERRUPTED: (None, "INTERRUPTED"),
 }
 
-PASSED = "passed every check of the data"
-
-ALLOWED_ANOMALIES = {"fractured-reads": "fractured-reads, which see a commit before all nodes have it"}
+ANOMALY_MEANINGS = {"fractured-reads": "A fractured read sees a commit before all nodes have it."}
 
 DETAILS_FILE = "table.txt"
 
@@ -116,7 +115,7 @@ def variant_table(document: CompareDocument) -> list[list[str]]:
     shown = _in_order(rows[: max(MAX_TABLE_ROWS, len(_required_rows(document)))])
     table = [["variant", "result", *map(row_label, shown)]]
     for number, (name, column) in enumerate(zip(names, document["columns"], strict=True)):
-        line = _gate_line(name, column)
+        line = _gate_line(name, column, document)
         cells = [cell_text(row, number, document["seeds"]) for row in shown]
         table.append([name, f"{UNICODE.verdicts[line.result or '']} {line.value}", *cells])
     return table
@@ -139,29 +138,38 @@ def _headline(document: CompareDocument, names: Sequence[str]) -> Headline:
 
 def _gate(document: CompareDocument, names: Sequence[str]) -> list[GateLine]:
     """Return a line for each variant. If several have passed, they share the last one."""
-    lines = list(map(_gate_line, names, document["columns"]))
+    lines = [_gate_line(name, column, document) for name, column in zip(names, document["columns"], strict=True)]
     others = [line for line in lines if line.result is not Verdict.PASS]
     passed_count = len(lines) - len(others)
     if passed_count <= 1:
         return lines
-    return [*others, GateLine(Verdict.PASS, f"{passed_count} others" if others else "all variants", PASSED)]
+    return [
+        *others,
+        GateLine(Verdict.PASS, f"{passed_count} others" if others else "all variants", _passed_text(document)),
+    ]
 
 
-def _gate_line(name: str, column: ColumnSummary) -> GateLine:
+def _gate_line(name: str, column: ColumnSummary, document: CompareDocument) -> GateLine:
     verdict = worst_verdict(column)
     count, seeds = column["verdicts"].get(verdict, 0), sum(column["verdicts"].values())
     how_often = f"in {count} of {seeds} seeds" if count < seeds else ""
     if verdict == "error" or column["died"]:
         return GateLine(Verdict.FAIL, name, "did not finish every run")
     if verdict == "unknown":
-        return GateLine(Verdict.UNKNOWN, name, join_nonempty(" ", "unknown", how_often))
+        return GateLine(Verdict.UNKNOWN, name, join_nonempty(" ", "neither passed nor failed", how_often))
     if verdict == "fail":
         verb = "missed the limit on" if only_missed_limits(column) else "failed"
         failed = join_nonempty(" ", verb, listed(list(column["violated"]), MAX_CHECKS_WIDTH), how_often)
         return GateLine(Verdict.FAIL, name, failed if column["exit_code"] else f"{failed}, as expected")
     if column["exit_code"]:
         return GateLine(Verdict.FAIL, name, "passed, but is expected to fail")
-    return GateLine(Verdict.PASS, name, PASSED)
+    return GateLine(Verdict.PASS, name, _passed_text(document))
+
+
+def _passed_text(document: CompareDocument) -> str:
+    """A threshold that allows lost writes waives some checks, so those have not passed."""
+    has_allowed_loss = any("lost-writes" in metrics for metrics in _allowed_anomalies(document).values())
+    return "passed" if has_allowed_loss else "passed every check of the data"
 
 
 # The strip.
@@ -317,10 +325,9 @@ def row_label(row: ComparedMetric) -> str:
 def _notes(document: CompareDocument, names: Sequence[str], told: Sequence[Contrast]) -> Iterator[NoteLine]:
     for text in document["unexcused"]:
         yield NoteLine("Why", text)
-    if holdings := _holdings_of_targets(document, names):
-        yield NoteLine("Targets", printable(" ".join(holdings)))
-    for metric in _allowed_anomalies(document):
-        yield NoteLine("Allowed", ALLOWED_ANOMALIES.get(metric, f"{metric}, which no check of this design forbids"))
+    if stored_data := _data_of_targets(document, names):
+        yield NoteLine("Targets", printable(" ".join(stored_data)))
+    yield from (NoteLine("Allowed", text) for text in _allowed_sentences(document, names))
     seeds, needed = document["seeds"], document["seeds_needed"]
     for name in document["named_metrics"]:
         if all(row["metric"] != name for row in document["metrics"]):
@@ -335,18 +342,20 @@ def _notes(document: CompareDocument, names: Sequence[str], told: Sequence[Contr
 
     names_by_note: defaultdict[NoteLine, list[str]] = defaultdict(list)
     for name in _variants_with_lagging_nodes(document, names):
-        names_by_note[NoteLine("Why", "durability failed, because writes stayed missing on some nodes.")].append(name)
+        names_by_note[
+            NoteLine("Why", "the durability check failed, because some nodes never received some writes.")
+        ].append(name)
     for name, column in zip(names, document["columns"], strict=True):
         for note in _column_notes(column, document):
             names_by_note[note].append(name)
     for (label, text), own in names_by_note.items():
-        yield NoteLine(label, f"{'All variants' if len(own) == len(names) else ', '.join(own)}: {text}")
+        yield NoteLine(label, f"For {'all variants' if len(own) == len(names) else join_names(own)}: {text}")
     if document["slowdown"] > 1:
         yield NoteLine("Adapted", f"All variants ran {document['slowdown']:g} times slower than real time.")
 
 
-def _holdings_of_targets(document: CompareDocument, names: Sequence[str]) -> list[str]:
-    """Return a sentence for each crashed node with a part of the data: "n3 holds stock, but payment in outbox."."""
+def _data_of_targets(document: CompareDocument, names: Sequence[str]) -> list[str]:
+    """Return a sentence for each crashed node with a part of the data: "n3 stores the stock data."."""
     variants: defaultdict[str, defaultdict[str, list[str]]] = defaultdict(lambda: defaultdict(list))
     for name, column in zip(names, document["columns"], strict=True):
         for node, roles in column.get("held_by_targets", {}).items():
@@ -354,13 +363,13 @@ def _holdings_of_targets(document: CompareDocument, names: Sequence[str]) -> lis
 
     sentences = []
     for node, variants_by_data in variants.items():
-        clauses = {data: f"{data} in {', '.join(own)}" for data, own in variants_by_data.items()}
+        clauses = {data: f"the {data} data with {join_names(own)}" for data, own in variants_by_data.items()}
         usual = max(variants_by_data, key=lambda data: len(variants_by_data[data]))
         if sum(map(len, variants_by_data.values())) == len(names):  # Then the usual data needs no list of variants.
-            clauses[usual] = usual
+            clauses[usual] = f"the {usual} data"
         first = clauses.pop(usual)
         exceptions = f", but {', and '.join(clauses.values())}" if clauses else ""
-        sentences.append(f"{node} holds {first}{exceptions}.")
+        sentences.append(f"{node} stores {first}{exceptions}.")
     return sentences
 
 
@@ -373,15 +382,25 @@ def _variants_with_lagging_nodes(document: CompareDocument, names: Sequence[str]
                     yield name
 
 
-def _allowed_anomalies(document: CompareDocument) -> list[str]:
-    """Return the anomalies that variants have had although they passed."""
+def _allowed_anomalies(document: CompareDocument) -> dict[int, list[str]]:
+    """Return the anomalies that variants have had although they passed, by the number of the variant."""
     passed = [number for number, column in enumerate(document["columns"]) if worst_verdict(column) == "pass"]
-    rows = [row for row in document["metrics"] if row["metric"] in ANOMALY_METRICS and row["phase"] == ALL]
-    names = []
-    for row, number in product(rows, passed):
-        if (value := row["values"][number]) and value["max"]:
-            names.append(row["metric"])
-    return list(dict.fromkeys(names))
+    totals = _totals(document)
+    metrics = [metric for metric in ANOMALY_METRICS if metric in totals]
+    anomalies = defaultdict(list)
+    for number, metric in product(passed, metrics):
+        if (value := totals[metric]["values"][number]) and value["max"]:
+            anomalies[number].append(metric)
+    return anomalies
+
+
+def _allowed_sentences(document: CompareDocument, names: Sequence[str]) -> Iterator[str]:
+    anomalies = _allowed_anomalies(document)
+    for metrics, numbers in grouped(anomalies, lambda number: tuple(anomalies[number])).items():
+        variants = "Every variant" if len(numbers) == len(names) else join_names([names[each] for each in numbers])
+        kinds = join_names([metric.replace("-", " ") for metric in metrics])
+        meanings = [ANOMALY_MEANINGS.get(metric, "") for metric in metrics]
+        yield join_nonempty(" ", f"{variants} had {kinds}, which the experiment allows.", *meanings)
 
 
 def _column_notes(column: ColumnSummary, document: CompareDocument) -> Iterator[NoteLine]:
@@ -390,13 +409,13 @@ def _column_notes(column: ColumnSummary, document: CompareDocument) -> Iterator[
         yield NoteLine("Trouble", f"a busy machine disturbed {column['disturbed']} of {document['seeds']} runs.")
     if column["shared_timers"]:
         yield NoteLine(
-            "Adapted", f"the defaults of the slowest variant, as with --set {' --set '.join(column['shared_timers'])}."
+            "Adapted", f"chaosctl used the slowest variant's defaults: --set {' --set '.join(column['shared_timers'])}."
         )
     violated = {name for each in document["columns"] for name in each["violated"]}
     if unchecked := sorted(violated - {*column["checked"], *column["violated"]}):
-        yield NoteLine("Untested", f"no result for {', '.join(unchecked)}.")
+        yield NoteLine("Untested", f"chaosctl could not check {join_names(unchecked)}.")
     if column["client_kind"] == "sticky" and any(each["client_kind"] == "failover" for each in document["columns"]):
-        yield NoteLine("Clients", "sticky, and so never retry on another node.")
+        yield NoteLine("Clients", "clients are sticky, so they never retry on another node.")
     if column["missed_step"]:  # Together, the finding and the advice would be too long to get a place.
         yield NoteLine("Untested", column["missed_step"])
     if advice := column.get("missed_step_advice"):

@@ -63,11 +63,11 @@ def found_run(document: SweepDocument, folder: Path) -> StoredRun | None:
 
 
 def _with_finding(search: Screen, document: SweepDocument, run: StoredRun, folder: Path, *, show_all: bool) -> Screen:
-    found = f"after {counted(document['seeds'], 'run')}"
+    found = f"The search took {counted(document['seeds'], 'run')}"
     notes = [
         NoteLine(
             "Found",
-            f"{found}, with generated faults instead of those of your file" if document["skips_own_faults"] else found,
+            f"{found}, and chose its own faults instead of yours." if document["skips_own_faults"] else f"{found}.",
         )
     ]
     if shrunk := document.get("shrunk"):
@@ -78,7 +78,7 @@ def _with_finding(search: Screen, document: SweepDocument, run: StoredRun, folde
         notes += [NoteLine("Note", printable(text)) for text in document["groups"][0]["details"]]
         commands = [NextCommand("Repeat", printable(rerun_command(document["groups"][0]["file"], *options)))]
     # Beside a bug, it does not matter what else was not tested.
-    notes += [note for note in search.notes if show_all or note.label != "Note"]
+    notes += [note for note in search.notes if show_all or note.label not in ("Note", "Unknown")]
     of_run = screen_of(run)
     return replace(
         of_run,
@@ -93,7 +93,7 @@ def _passed_answer(document: SweepDocument) -> str:
     if "progress" in document["passed_checks"]:
         runs += ": no check found wrong data, and the system recovered"
     if undecided := document["seeds"] - document["passed"]:
-        return f"{runs}. None failed, but {undecided:,} proved nothing, and a longer search may still find a bug."
+        return f"{runs}. None failed, but {undecided:,} had no verdict, and a longer search may still find a bug."
     return f"{runs}. chaosctl chose their faults, and a longer search may still find a bug."
 
 

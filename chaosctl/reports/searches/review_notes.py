@@ -5,10 +5,12 @@ from collections.abc import Iterator, Sequence
 
 from chaosctl.experiment.suggestions import join_names
 from chaosctl.reports.screen.blocks import DETAIL
+from chaosctl.reports.searches.review_table import fails_only_sometimes
 from chaosctl.reports.wording.formatting import join_nonempty
 from chaosctl.reports.wording.numbers import long_time_text, value_text
 from chaosctl.search.review.document import ReviewCell, ReviewDocument, ReviewedDesign
 from chaosctl.support.grouping import grouped
+from chaosctl.support.text import plural
 from chaosctl.support.units import MS_PER_S, S_PER_MINUTE
 
 Note = tuple[str, str]
@@ -18,25 +20,24 @@ Note = tuple[str, str]
 def review_notes(document: ReviewDocument) -> Iterator[Note]:
     designs = document["designs"]
     cells = [cell for design in designs for cell in design["cells"]]
-    yield "Times", _legend(cells)
+    yield "Year", "In a year's downtime, 10 min for half of the users count as 5 min."
+    if any(cell["rpo_s"] and cell["rpo_s"]["high"] != 0 for cell in cells):
+        yield "Loss", '"writes lost" is the RPO: the span of time whose writes are gone.'
     if harmless := _harmless_faults(document):
         yield "Harmless", harmless
+    if failures := _seeds_of_failures(cells, document["seeds"]):
+        yield "Seeds", failures
     if first_commits := _first_commits(designs):
-        yield "Orders", f"commit first {first_commits}"
+        yield "Orders", first_commits
     if differences := list(_load_differences(designs)):
-        yield "Load", f"differs between the designs: {'; '.join(differences)}"
+        yield "Load", f"The designs run under different loads: {'; '.join(differences)}."
     yield from _shortcuts(cells)
     if (overlap_s := document["two_faults_s"]) >= S_PER_MINUTE:
-        yield "Omitted", f"two faults at once, about {long_time_text(overlap_s, overlap_s)} a year"
+        overlap = long_time_text(overlap_s, overlap_s)
+        yield "Untested", f"Each fault ran alone, but two faults overlap for about {overlap} a year."
     yield from _reasons(designs, cells)
     for design in designs:
         yield from ((DETAIL, text) for text in _details(design))
-
-
-def _legend(cells: Sequence[ReviewCell]) -> str:
-    has_rpo = any(cell["rpo_s"] and cell["rpo_s"]["high"] != 0 for cell in cells)
-    rpo = "writes lost: the RPO" if has_rpo else ""
-    return join_nonempty("; ", "downtime of the worst region", "per year: bad minutes of all users", rpo)
 
 
 def _harmless_faults(document: ReviewDocument) -> str:
@@ -44,22 +45,44 @@ def _harmless_faults(document: ReviewDocument) -> str:
     names = [fault["name"] for fault in document["faults"] if fault["is_harmless"]]
     if len(names) in (0, len(document["faults"])):
         return ""
-    bounds_s = [0.0]
+    longest_s = 0.0
     for design in document["designs"]:
         downtimes = [
             harm["seconds"] for cell in design["cells"] if cell["fault"] in names for harm in cell["harms"][:1]
         ]
-        bounds_s += [seconds["high"] or 0 for seconds in downtimes if seconds]
-    return f"{join_names(names)}, for every design: down {long_time_text(0, max(bounds_s))}"
+        longest_s = max([longest_s, *(seconds["high"] or 0 for seconds in downtimes if seconds)])
+    return f"Every design passes {join_names(names)}, with a downtime of {long_time_text(0, longest_s)}."
+
+
+def _seeds_of_failures(cells: Sequence[ReviewCell], requested_seeds: int) -> str:
+    """Return which seeds have failed. That all have is worth a sentence only if the user has asked for several."""
+    sentences = []
+    for cell in filter(fails_only_sometimes, cells):
+        sentences.append(f"Under {cell['fault']}, {cell['design']} failed with {_failed_seeds(cell)}.")
+    if requested_seeds > 1 and any(cell["failed_seeds"] == cell["seeds"] for cell in cells):
+        sentences.append(f"Each {'other ' if sentences else ''}failure occurred with every seed.")
+    return " ".join(sentences)
+
+
+def _failed_seeds(cell: ReviewCell) -> str:
+    """Return words such as "2 of 5 seeds (seeds 1 and 3)". An older review has recorded only the worst seed."""
+    seeds = cell.get("failed_with_seeds", [cell["seed"]])
+    names = f"{plural(len(seeds), 'seed')} {join_names(list(map(str, seeds)))}"
+    if len(seeds) < cell["failed_seeds"]:
+        names = f"such as {names}"
+    return f"{cell['failed_seeds']} of {cell['seeds']} seeds ({names})"
 
 
 def _first_commits(designs: Sequence[ReviewedDesign]) -> str:
-    """Return words such as "at stock in message and outbox", because that choice can decide the ranking."""
-    names_by_service = defaultdict(list)
-    for design in designs:
-        if design["commits_first"]:
-            names_by_service[design["commits_first"]].append(design["name"])
-    return ", and ".join(f"at {service} in {join_names(names)}" for service, names in names_by_service.items())
+    """Return which service commits an order first in which designs, because that choice can decide the ranking."""
+    sentences = []
+    for service, alike in grouped(designs, lambda design: design["commits_first"]).items():
+        if service:
+            names = join_names([design["name"] for design in alike])
+            sentences.append(
+                f"The {service} service commits each order first in the {plural(len(alike), 'design')} {names}."
+            )
+    return " ".join(sentences)
 
 
 def _load_differences(designs: Sequence[ReviewedDesign]) -> Iterator[str]:
@@ -76,10 +99,10 @@ def _load_differences(designs: Sequence[ReviewedDesign]) -> Iterator[str]:
 def _shortcuts(cells: Sequence[ReviewCell]) -> Iterator[Note]:
     """Yield what was not simulated."""
     if projected_s := [length for cell in cells if cell["skipped_s"] is None for length in cell["simulated_s"]]:
-        faults = f"simulated faults of {_lengths_text(projected_s)}"
-        yield "Projected", f"from {faults} with shortened timers, by an older chaosctl. Run the review again."
-    if simulated_s := [length for cell in cells if cell["skipped_s"] for length in cell["simulated_s"]]:
-        yield "Skipped", f"the steady rest of a fault, after its first {_lengths_text(simulated_s)}"
+        source = f"faults of {_lengths_text(projected_s)} with shortened timers"
+        yield "Projected", f"An older chaosctl estimated these times from {source}. Run the review again."
+    if any(cell["skipped_s"] for cell in cells):
+        yield "Method", "A fault runs until the system is steady. The rest is extrapolated."
 
 
 def _lengths_text(lengths_s: Sequence[float]) -> str:
@@ -90,10 +113,10 @@ def _lengths_text(lengths_s: Sequence[float]) -> str:
 def _reasons(designs: Sequence[ReviewedDesign], cells: Sequence[ReviewCell]) -> Iterator[Note]:
     """Yield the cause of each `?` with its remedy, and why a threshold that belongs to no cell has not passed."""
     unknown = [cell for cell in cells if cell["verdict"] == "unknown"]
-    for doubt, alike in grouped(unknown, _doubt).items():
+    for cause, alike in grouped(unknown, _cause_and_advice).items():
         by_design = grouped(alike, lambda cell: cell["design"])
         names = [f"{name} under {join_names([cell['fault'] for cell in own])}" for name, own in by_design.items()]
-        yield "Unknown", f"{'; '.join(names)}: {doubt}"
+        yield "Unknown", f"{'; '.join(names)}: {cause}"
     for design in designs:
         for threshold in (*design["thresholds"], *design["year"]["thresholds"]):
             if threshold["result"] != "pass":
@@ -101,7 +124,7 @@ def _reasons(designs: Sequence[ReviewedDesign], cells: Sequence[ReviewCell]) -> 
                 yield label, f"{design['name']}: {threshold['why']}"
 
 
-def _doubt(cell: ReviewCell) -> str:
+def _cause_and_advice(cell: ReviewCell) -> str:
     is_named = cell["option"] in cell["why"] + cell["advice"]
     return join_nonempty(" ", cell["why"], "" if is_named else f"The cause is {cell['option']}.", cell["advice"])
 
@@ -115,7 +138,10 @@ def _details(design: ReviewedDesign) -> Iterator[str]:
         sentences = [cell["why"]] if cell["verdict"] == "fail" else []
         if cell["operator_command"]:
             sentences.append(f"An operator gave the command {cell['operator_command']}.")
+        if cell["seeds"] > 1:
+            sentences.append(f"It ran with {cell['seeds']} seeds, of which {cell['failed_seeds'] or 'none'} failed.")
         if skipped_s := cell["skipped_s"]:
-            sentences.append(f"Its last {long_time_text(skipped_s, skipped_s)} were skipped.")
+            simulated, skipped = _lengths_text(cell["simulated_s"]), long_time_text(skipped_s, skipped_s)
+            sentences.append(f"The fault was simulated for {simulated}, and its last {skipped} were extrapolated.")
         if any(sentences):
             yield f"{cell['design']} under {cell['fault']}: {join_nonempty(' ', *sentences)}"

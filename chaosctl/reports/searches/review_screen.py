@@ -3,6 +3,7 @@
 ✗ FAIL  store  ·  2 designs, 2 faults, simulated, 1 seed
   No design meets downtime < 5s under every fault.
 
+  Downtime of the worst region under each fault (times a year × duration):
                 leader-crash  link-cut       per year  nodes   write
                 4 × 30 min    6 × 10 min                         p99
   cold          ✗ 15 min      ✗ west 10 min    90 min      2   31 ms
@@ -56,11 +57,11 @@ def _answer(document: ReviewDocument) -> str:
     budget = _budget_text(document)
     passed, unknown = _designs_with("pass", document), _designs_with("unknown", document)
     if passed:
-        doubt = f"For {join_names(unknown)}, that is unknown." if unknown else ""
-        return join_nonempty(" ", f"{_meet(passed)} {budget}.", doubt)
+        undecided = f"The runs could not decide that for {join_names(unknown)}." if unknown else ""
+        return join_nonempty(" ", f"{_meet(passed)} {budget}.", undecided)
     if unknown:
-        others = "No other design does." if len(unknown) < len(document["designs"]) else ""
-        return join_nonempty(" ", f"It is unknown whether {_meet(unknown)} {budget}.", others)
+        others = "Every other design fails." if len(unknown) < len(document["designs"]) else ""
+        return join_nonempty(" ", f"The runs could not decide whether {_meet(unknown)} {budget}.", others)
     return f"No design meets {budget}."
 
 
@@ -87,4 +88,4 @@ def _commands(cells: Sequence[ReviewCell], *, show_all: bool) -> list[NextComman
     runnable = [cell for cell in cells if cell["command"]]
     if not show_all:
         runnable = sorted(runnable, key=lambda cell: cell["verdict"] == "pass")[:1]
-    return [NextCommand("Cell", escape_controls(cell["command"])) for cell in runnable]
+    return [NextCommand("Repeat", escape_controls(cell["command"])) for cell in runnable]

@@ -49,7 +49,14 @@ def review_table(document: ReviewDocument, pages: Mapping[str, str]) -> Matrix:
         how_often = f"{fault['per_year']:g} × {long_time_text(fault['duration_s'], fault['duration_s'])}"
         headings.append((printable(fault["name"]), how_often))
     rows = [_row(design, [design["cells"][number] for number in shown], pages) for design in document["designs"]]
-    return Matrix(headings, rows, _facts(document["designs"]))
+    return Matrix(_caption(document["designs"]), headings, rows, _facts(document["designs"]))
+
+
+def _caption(designs: Sequence[ReviewedDesign]) -> str:
+    latencies = [design["write_latency"] for design in designs]
+    may_have_regions = any(latency is None or latency["region"] for latency in latencies)
+    where = " of the worst region" if may_have_regions else ""
+    return f"Downtime{where} under each fault (times a year × duration):"
 
 
 def _row(design: ReviewedDesign, cells: Sequence[ReviewCell], pages: Mapping[str, str]) -> MatrixRow:
@@ -149,9 +156,13 @@ def _shows_loss(cell: ReviewCell) -> bool:
     return _is_known_time(cell["rpo_s"]) if cell["rpo_s"] else _is_known_count(count)
 
 
+def fails_only_sometimes(cell: ReviewCell) -> bool:
+    """Return whether it depends on the seed if a cell fails, which its sign alone does not say."""
+    return 0 < cell["failed_seeds"] < cell["seeds"]
+
+
 def _failed_seeds(cell: ReviewCell) -> str:
-    failed = UNKNOWN if cell["verdict"] == "unknown" else cell["failed_seeds"]  # An undecided seed may have failed.
-    return f"{failed} of {cell['seeds']}" if cell["seeds"] > 1 else ""
+    return f"{cell['failed_seeds']} of {cell['seeds']}" if fails_only_sometimes(cell) else ""
 
 
 def _other_failures(cell: ReviewCell) -> str:

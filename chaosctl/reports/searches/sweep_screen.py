@@ -11,13 +11,12 @@
       availability              100 %         100 %        99.8 %
       downtime            0.14–0.17 s   0.18–0.21 s   0.27–0.30 s
 
-      Untested  20 seeds can miss a failure that hits 1 run in 8.
+      Untested  20 seeds cannot rule out a bug that breaks up to 14 % of all runs.
       Worst     chaosctl run --simulate --seed 16 failover.toml
 
 `explore` has the same document, and shares the parts that are about its runs (explore_screen.py).
 """
 
-import math
 from collections import Counter
 from collections.abc import Iterator, Mapping
 from itertools import chain
@@ -45,10 +44,11 @@ from chaosctl.reports.searches.search_screen import (
     kept_run,
     report_command,
 )
+from chaosctl.reports.wording.metric_names import metric_noun
 from chaosctl.reports.wording.numbers import TIMED_OUT, TIMED_OUT_AT_LIMIT, bounds_text, in_one_notation
 from chaosctl.reports.wording.threshold_text import limits_on, missed_limit_text, threshold_text
 from chaosctl.support.errors import ExitCode
-from chaosctl.support.text import as_clause, as_sentence, printable, shell_argument
+from chaosctl.support.text import as_clause, as_sentence, plural, printable, shell_argument
 
 QUANTILES = ("min", "p5", "median", "p95", "max")
 
@@ -91,11 +91,17 @@ def trouble_answer(document: SweepDocument, folder: Path) -> str:
     if document["is_interrupted"]:
         so_far = _undecided_damage(document, folder) or f"Of the {total} until then, none failed."
         return f"The search was interrupted. {so_far}"
-    if document["unknown_reasons"]:
+    if _answer_quotes_unknown(document):
         return " ".join([f"{document['unknown_reasons'][0]}.", *map(_example, document["unknown"][:1])])
     if document["exit_code"] != ExitCode.PASSED:
         return f'The file expects the verdict "{document["expected"]}", but {document["passed"]:,} of {total} passed.'
     return ""
+
+
+def _answer_quotes_unknown(document: SweepDocument) -> bool:
+    """Return whether runs without a verdict are the gravest trouble of a search."""
+    has_graver_trouble = error_groups(document) or document["failed"] or document["is_interrupted"]
+    return bool(document["unknown_reasons"]) and not has_graver_trouble
 
 
 def _undecided_damage(document: SweepDocument, folder: Path) -> str:
@@ -109,7 +115,8 @@ def _undecided_damage(document: SweepDocument, folder: Path) -> str:
 
 def _failed_answer(document: SweepDocument, folder: Path, failed: str) -> str:
     if missed := _only_missed_threshold(document):
-        metric, limit = missed["worst"].metric, missed_limit_text(missed["worst"], missed["unit"])
+        metric = metric_noun(missed["worst"].metric, missed["unit"])
+        limit = missed_limit_text(missed["worst"], missed["unit"])
         data = "" if _damage_metrics(document) else ", although no check found wrong data"
         return f"{failed}{data}. The {metric} was {_worst_value(document, missed)}, against a limit of {limit}."
     group = document["groups"][0]
@@ -127,19 +134,34 @@ def _only_missed_threshold(document: SweepDocument) -> SweptThreshold | None:
 
 
 def _example(group: SeedGroup) -> str:
-    run = f'With "{group["fault"]}"' if group["fault"] else f"Seed {group['seeds'][0]}"
-    return f"{run}: {as_sentence(group['claim'])}"
+    if group["fault"]:
+        return f"{as_clause(group['claim'])} (the fault: {group['fault']})."
+    return f"Seed {group['seeds'][0]}: {as_sentence(group['claim'])}"
 
 
 def _passed_answer(document: SweepDocument) -> str:
     data = f"{document['passed']:,} of {_runs_text(document, document['seeds'])} passed"
     if damage := _damage_metrics(document):
-        data += f", but {damage[0]} reached {_cell(document, f'{damage[0]}/all', 'max')}"
+        data += f", although {_damage_clause(document, damage[0])}"
     elif document["metrics"].get("fractured-reads/all", {}).get("max"):
         data += f": {partial_reads_clause('up to ' + _cell(document, 'fractured-reads/all', 'max'))}"
     elif document["passed_checks"]:
         data += ", with no write lost" if DURABILITY in document["passed_checks"] else ", and no check found wrong data"
     return f"{data}. {_clients_sentence(document)}".rstrip()
+
+
+def _damage_clause(document: SweepDocument, metric: str) -> str:
+    """Return the worst value of one of `DAMAGE_METRICS` in a sweep that has passed."""
+    worst = _cell(document, f"{metric}/all", "max")
+    if metric == "stale-reads":
+        clause = f"{worst} of the reads were stale in the worst seed"
+    else:
+        clause = (
+            f"the worst seed lost {worst} acknowledged {plural(document['metrics'][f'{metric}/all']['max'], 'write')}"
+        )
+    if document["unknown"]:  # The worst seed may be one without a verdict.
+        return clause
+    return f"{clause}, which the experiment allows"
 
 
 def _clients_sentence(document: SweepDocument) -> str:
@@ -186,10 +208,7 @@ def gate_of_runs(document: SweepDocument) -> list[GateLine]:
         lines[MAX_FAILED_CHECKS:] = [GateLine(Verdict.FAIL, f"{len(others)} more failed", listed(others))]
     lines += [threshold_line(document, threshold) for threshold in document["thresholds"] if threshold["is_tried"]]
     if unknown := document["unknown"]:
-        why = printable(as_clause(unknown[0]["claim"]))
-        if _count(unknown) > 1:
-            why = f"such as: {why}"
-        lines.append(GateLine(Verdict.UNKNOWN, f"{_runs_text(document, _count(unknown))} undecided", why))
+        lines.append(GateLine(Verdict.UNKNOWN, f"{_count(unknown):,} of {total}", "neither passed nor failed"))
     if passed := document["passed_checks"]:
         lines.append(GateLine(Verdict.PASS, counted(len(passed), "other check" if failed else "check"), "no violation"))
     return lines
@@ -310,6 +329,8 @@ def notes_on_runs(document: SweepDocument, *, show_all: bool) -> Iterator[NoteLi
         yield from (NoteLine("Trouble", printable(text)) for text in document.get("unexcused", ()))
     if document["is_interrupted"] and document["runtime"] == "simulation":
         yield NoteLine("Resume", "Run the same command again.")
+    if document["unknown"] and not show_all and not _answer_quotes_unknown(document):
+        yield NoteLine("Unknown", printable(_example(document["unknown"][0])))
     yield from (NoteLine("Note", printable(text)) for text in document["notes"])
     if not show_all:
         return
@@ -349,9 +370,9 @@ def _notes_on_seeds(document: SweepDocument) -> Iterator[NoteLine]:
         yield NoteLine("Rate", f"With 95 % confidence, {bounds_text(bounds, 'share')} of all runs fail.")
     if (bound := document["rate_below"]) and not document["unknown"]:
         seeds = counted(document["passed"], "seed")
-        yield NoteLine("Untested", f"{seeds} can miss a failure that hits 1 run in {math.ceil(1 / bound):,}.")
+        yield NoteLine("Untested", f"{seeds} cannot rule out a bug that breaks up to {100 * bound:.2g} % of all runs.")
     if document["choices"]:
-        yield NoteLine("Untested", "The table [swarm] of the file needs `chaosctl explore`.")
+        yield NoteLine("Untested", "A sweep ignores the file's [swarm] table. `chaosctl explore` uses it.")
 
 
 def worst_command(document: SweepDocument) -> Iterator[NextCommand]:

@@ -116,9 +116,9 @@ def _gate(document: VerifyDocument) -> Iterator[GateLine]:
         if names:
             yield GateLine(Verdict.PASS, counted(len(names), noun), listed(names))
     undecided = document["undecided"]
-    yield from labelled("only in part", [listed([name for name in undecided if name in document["compared"]])])
+    yield from labelled("partly checked", [listed([name for name in undecided if name in document["compared"]])])
     yield from labelled("not checked", [listed([name for name in undecided if name not in document["compared"]])])
-    yield GateLine(None, "not varied", f"{len(document['held_fixed'])} things, which the whole report lists")
+    yield GateLine(None, counted(len(document["held_fixed"]), "assumption"), "listed by `chaosctl report --all`")
 
 
 def _bounds_table(document: VerifyDocument, *, show_all: bool) -> ValueTable | None:

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator
 from contextlib import closing, suppress
 from dataclasses import replace
 from datetime import UTC, datetime
-from itertools import product
+from itertools import chain, product
 from pathlib import Path
 
 from chaosctl.analysis.verdict.decide import exit_code_for
@@ -25,7 +25,7 @@ from chaosctl.search.pool import simulation_pool
 from chaosctl.search.pool.local import JobFailure, JobRunner
 from chaosctl.search.repeats.saved_files import record_files
 from chaosctl.search.review.cell import FilledCell, empty_cell, fill_cell, of_all_seeds, seeds_to_reach
-from chaosctl.search.review.document import ReviewCell, ReviewDocument, ReviewedDesign, ReviewedFault
+from chaosctl.search.review.document import ReviewDocument, ReviewedDesign, ReviewedFault
 from chaosctl.search.review.normal_day import NormalDay, NormalDayJob, design_threshold, measure_normal_day
 from chaosctl.search.review.rulings import Ruling
 from chaosctl.search.review.schedule import CellSchedule
@@ -62,14 +62,13 @@ def run_review(  # noqa: PLR0913 - each is an option of `compare`.
     designs = [_row(review, design, jobs, folder, number) for number, design in enumerate(review.designs, start=1)]
     faults: list[ReviewedFault] = []
     for column, fault in enumerate(review.faults):
-        cells = [design["cells"][column] for design in designs]
         faults.append(
             {
                 "name": fault.name,
                 "kind": fault.keys["kind"],
                 "per_year": fault.per_year,
                 "duration_s": fault.duration_s,
-                "is_harmless": all(map(is_harmless, cells)),
+                "is_harmless": all(is_harmless(design["cells"][column]) for design in designs),
             }
         )
 
@@ -97,10 +96,8 @@ def run_review(  # noqa: PLR0913 - each is an option of `compare`.
 
 def record_runs(document: ReviewDocument, folder: Path, workers: int | None = None) -> None:
     """Repeat the run of each cell into a folder below the review's `folder`, and set `run` in the cell."""
-    cells: list[ReviewCell] = []
-    for design in document["designs"]:
-        cells += [cell for cell in design["cells"] if cell["file"] and not cell["run"]]
-    cells_by_job = {(folder / cell["file"], cell["seed"]): cell for cell in cells}
+    cells = chain.from_iterable(design["cells"] for design in document["designs"])
+    cells_by_job = {(folder / cell["file"], cell["seed"]): cell for cell in cells if cell["file"] and not cell["run"]}
     for job, run_folder in record_files(cells_by_job, workers).items():
         cells_by_job[job]["run"] = run_folder.relative_to(folder).as_posix()
 

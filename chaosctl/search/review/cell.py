@@ -133,7 +133,8 @@ def of_all_seeds(of_seeds: Sequence[FilledCell]) -> FilledCell:
     cells = [each.cell for each in of_seeds]
     cell = worst.cell.copy()
     cell["seeds"] = len(cells)
-    cell["failed_seeds"] = sum(each["failed_seeds"] for each in cells)
+    cell["failed_with_seeds"] = [each["seed"] for each in cells if each["failed_seeds"]]
+    cell["failed_seeds"] = len(cell["failed_with_seeds"])
     cell["simulated_s"] = sorted({length_s for each in cells for length_s in each["simulated_s"]})
     for key in ("bad_minutes", "lost_writes", "rpo_s"):
         cell[key] = _covering([each[key] for each in cells])

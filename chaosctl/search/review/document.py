@@ -65,6 +65,8 @@ class ReviewCell(TypedDict):
     seeds: int
     """How many seeds the estimates cover. A long random timer needs more than the review has asked for."""
     failed_seeds: int
+    failed_with_seeds: NotRequired[list[int]]
+    """The seeds that `failed_seeds` counts. A review of an older chaosctl does not have them."""
     failed_checks: list[str]
     thresholds: list[CellThreshold]
     harms: list[Harm]

@@ -100,7 +100,7 @@ def test_screens_say_which_service_a_crashed_node_holds():
 
     assert "n3 (stock)" in stdout_of("run --simulate shop.toml --set duration=1s")
     comparison = stdout_of("compare shop.toml --set duration=1s --seeds 1 --vary system.pattern=tcc,outbox")
-    assert "n3 holds stock, but payment in outbox" in comparison
+    assert "n3 stores the stock data, but the payment data with outbox" in comparison
 
 
 REVIEW = """

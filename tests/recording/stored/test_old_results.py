@@ -178,7 +178,7 @@ def test_a_projected_review_keeps_its_figures_and_claims_no_others():
     screens = [stdout_of(f"report reviewed {option}") for option in ("", "--all", "--markdown")]
     for screen in (*screens, file.with_suffix(".html").read_text()):
         assert re.search(r"(?s)15\smin.*Projected", screen)
-        assert "Skipped" not in screen
+        assert "extrapolated" not in screen
     assert {row["caveat"] for row in csv.DictReader(stdout_of("report reviewed --csv").splitlines())} == {"projected"}
 
 

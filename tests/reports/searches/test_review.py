@@ -49,7 +49,9 @@ KINDS_OF_CELL = [
     ("✗ down 0–0.1 s money lost for ever", "fail", {"permanent_damage": "money lost"}),
     ("✗ down 0–0.1 s fails one-leader", "fail", {"failed_checks": ["one-leader"]}),
     ("✗ down 0–0.1 s seeds failed 2 of 5", "fail", {"seeds": 5, "failed_seeds": 2}),
-    ("? down 0–0.1 s seeds failed ? of 5", "unknown", {"seeds": 5}),
+    ("✗ down 0–0.1 s", "fail", {"seeds": 5, "failed_seeds": 5}),
+    ("✓ down 0–0.1 s", "pass", {"seeds": 5}),
+    ("? down 0–0.1 s", "unknown", {"seeds": 5}),
     ("? down ≥ 690 ms", "unknown", {"harms": [harm("downtime", at_least(0.69))]}),
     ("? in doubt ?", "unknown", {"harms": [harm("downtime", at_least(0)), harm("in-doubt-time", at_least(0))]}),
     ("? writes lost ?", "unknown", {"harms": [harm("downtime", None)], "lost_writes": at_least(0), "rpo_s": None}),
@@ -151,7 +153,7 @@ def test_every_format_shows_the_same_cells(seed):
         assert [row[: 1 + len(FAULTS)] for row in rows_of(page)] == expected
         assert all("93 min" in " ".join(row) and row[-2:] == ["7", "62 ms"] for row in rows_of(page))
         assert "bad minutes" in visible_words(re.search(r"(?s)<table.*</table>", page)[0])
-    assert len(re.findall(r" 7  +62 ms\n", terminal)) == len(DESIGNS)
+    assert terminal.count("62 ms") >= len(re.findall(r" 7\b", terminal)) == len(DESIGNS)
     assert json.loads(stdout_of("report --json"))["designs"] == document["designs"]
     rows = csv.DictReader(io.StringIO(stdout_of("report --csv")))
     assert [*dict.fromkeys((row["vary_design"], row["vary_fault"], row["verdict"]) for row in rows)] == verdicts
@@ -170,7 +172,7 @@ def test_the_answer_names_exactly_the_designs_that_may_meet_the_budget(seed):
         is_among_the_best = design["verdict"] == document["verdict"] != "fail"
         assert (design["name"] in first_sentence) == is_among_the_best
         assert (design["name"] in first_sentence + rest) == (design["verdict"] != "fail")
-    assert ("unknown" in first_sentence) == (document["verdict"] == "unknown")
+    assert ("could not decide" in first_sentence) == (document["verdict"] == "unknown")
 
 
 @pytest.mark.rows(quick=5)
@@ -207,6 +209,15 @@ def test_permanent_damage_is_not_shown_as_a_short_delay():
 
 def notes_of(document):
     return "\n".join(note.text for note in review_screen(document).main_notes)
+
+
+@pytest.mark.parametrize(("keys", "named"), [({"failed_with_seeds": [7, 9]}, {"7", "9"}), ({}, {"7"})])
+def test_a_cell_that_fails_only_sometimes_names_the_seeds_that_are_known_to_fail(keys, named):
+    cell = {"seeds": 4, "failed_seeds": 2, "seed": 7, **keys}
+    document, _texts = draw_review(0, DESIGNS[:1], FAULTS[:1], [("", "fail", cell)])
+    [note] = [note.text for note in review_screen(document).main_notes if note.label == "Seeds"]
+    assert set(re.findall(r"\d+", note)) == {"2", "4", *named}
+    assert ("such as" in note) == (not keys)
 
 
 def test_each_question_mark_has_its_option_and_its_advice():

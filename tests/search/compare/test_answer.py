@@ -111,7 +111,7 @@ def test_a_busy_machine_makes_no_difference():
         result.is_disturbed = True
     assert not told(disturbed, column_of(throughput__all=2))
     (note,) = screen_of(disturbed, column_of(throughput__all=2)).notes
-    assert note.text.startswith("column-0")
+    assert re.findall(r"column-\d", note.text) == ["column-0"]
 
 
 def test_a_trade_off_takes_two_sentences():

@@ -92,6 +92,8 @@ def test_random_timer_shows_a_range_and_how_many_seeds_fail():
     seconds = harm_of(cell)["seconds"]
     assert cell["verdict"] == "fail"
     assert 0 < cell["failed_seeds"] < cell["seeds"]
+    assert cell["seed"] in cell["failed_with_seeds"]
+    assert len(cell["failed_with_seeds"]) == cell["failed_seeds"]
     assert 17 <= seconds["low"] < 24 < seconds["high"]
 
 
