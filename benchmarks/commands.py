@@ -5,7 +5,8 @@ or its memory grows, whichever is larger, and the goal is the factor by which it
 sizes, because a command can grow slowly and still take too long.
 
 The times include the start of Python and the imports, because a user waits for those too. That makes the factors
-smaller than those of the work alone, which `growth` measures for a run. `play` has a script of its own.
+smaller than those of the work alone, which `growth` measures for a run. `play` and the short commands have
+scripts of their own.
 """
 
 import json
@@ -52,8 +53,6 @@ VERIFIED = {"raft-election/verify": "verify.crashes", "transactional-message/ver
 
 ECHO_NODE = Path(__file__).parents[1] / "examples" / "echo" / "echo.py"
 SERVICE_RATE = 200
-QUICK_GOAL_S = 1
-"""For the commands that have no size."""
 
 
 class Job(NamedTuple):
@@ -100,7 +99,6 @@ def measure(size: Size) -> Iterator[Row]:
             return
         duration_s = 30 if size is Size.LONG else 3
         jobs = Jobs(Job(Path(usual), 1, duration_s), Job(Path(large), 10, duration_s * 10))
-        yield from _commands_without_size(jobs.usual)
         for pattern in PATTERNS:
             yield from _pattern(jobs, pattern, READERS)
         yield from _many_files(jobs)
@@ -111,12 +109,6 @@ def measure(size: Size) -> Iterator[Row]:
             yield _verify(jobs.usual, experiment, bound)
         yield from _service(jobs)
         yield _maelstrom_node(jobs)
-
-
-def _commands_without_size(job: Job) -> Iterator[Row]:
-    for command in ("--help", "list", "list clock skew", "new service"):
-        cost = job.run(command)
-        yield Row(f"`{command}`: CPU", cost.cpu_s, "s", at_most=QUICK_GOAL_S, note=f"memory {cost.memory_mb:.0f} MB")
 
 
 def _pattern(jobs: Jobs, pattern: str, readers: tuple[str, ...]) -> Iterator[Row]:

@@ -21,13 +21,13 @@ from typing import NamedTuple
 from benchmarks.metering import Cost, run_metered
 from benchmarks.rows import Row, Size
 
-COMMIT = "a8a4c1abe"
 PROJECT = Path(__file__).parents[1]
 
 RAFT = 'seed = 1\nsystem = { pattern = "raft", nodes = 5 }\n'
 CRASH = 'faults = [{ kind = "crash", target = "n1", at = "1s", duration = "1s" }]\n'
 FAULT_WITHOUT_EFFECT = 'faults = [{ kind = "loss", message = "install_snapshot", at = "3s", duration = "1s" }]\n'
 EXPERIMENTS = {
+    "tiny": 'seed = 1\nduration = "1s"\nsystem = { pattern = "single" }\n',
     "short": RAFT + CRASH,
     "long": RAFT + CRASH + 'duration = "20s"\nworkload = { rate = 1000, clients = 100 }\n',
     "unknown": RAFT + FAULT_WITHOUT_EFFECT + 'duration = "10s"\n',
@@ -39,18 +39,25 @@ class Goal(NamedTuple):
 
     command: str
     times_as_fast: float
-    memory_percent: float
+    memory_percent: float | None = None
     exit_code: int = 0
 
 
-GOALS = (
-    Goal("run --simulate short.toml", times_as_fast=1, memory_percent=105),
-    Goal("run --simulate long.toml", times_as_fast=1.5, memory_percent=65),
-    Goal("report long", times_as_fast=3, memory_percent=65),
-    Goal("report --html long", times_as_fast=2.5, memory_percent=65),
-    Goal("run --simulate unknown.toml", times_as_fast=2, memory_percent=100, exit_code=4),
-    Goal("sweep short.toml --seeds 10 --workers 1", times_as_fast=1.15, memory_percent=80),
-)
+GOALS = {
+    "a8a4c1abe": (
+        Goal("run --simulate short.toml", times_as_fast=1, memory_percent=105),
+        Goal("run --simulate long.toml", times_as_fast=1.5, memory_percent=65),
+        Goal("report long", times_as_fast=3, memory_percent=65),
+        Goal("report --html long", times_as_fast=2.5, memory_percent=65),
+        Goal("run --simulate unknown.toml", times_as_fast=2, memory_percent=100, exit_code=4),
+        Goal("sweep short.toml --seeds 10 --workers 1", times_as_fast=1.15, memory_percent=80),
+    ),
+    "327245c1c": (
+        Goal("run --simulate tiny.toml", times_as_fast=1.5),
+        Goal("list clock skew", times_as_fast=2),
+    ),
+}
+"""The goals, by the commit with which they compare."""
 
 
 class Version(NamedTuple):
@@ -61,29 +68,33 @@ class Version(NamedTuple):
 
 
 def measure(size: Size) -> Iterator[Row]:
-    if not _has_commit():
-        yield Row("speed and memory", None, note=f"this clone lacks the commit {COMMIT}")
+    for commit, goals in GOALS.items():
+        yield from _compare(commit, goals[:1] if size is Size.TINY else goals)
+
+
+def _compare(commit: str, goals: tuple[Goal, ...]) -> Iterator[Row]:
+    if not _has_commit(commit):
+        yield Row("speed and memory", None, note=f"this clone lacks the commit {commit}")
         return
-    goals = GOALS[:1] if size is Size.TINY else GOALS
     with TemporaryDirectory() as temporary:
         root = Path(temporary)
-        earlier = _prepare(_export_commit(root / "source"), root / "earlier")
+        earlier = _prepare(_export_commit(commit, root / "source"), root / "earlier")
         current = _prepare(PROJECT, root / "current")
         for goal in goals:
             with ThreadPoolExecutor(2) as threads:
                 before = threads.submit(_cost, goal, earlier)
                 now = threads.submit(_cost, goal, current)
-            yield from _rows(goal, before.result(), now.result())
+            yield from _rows(goal, commit, before.result(), now.result())
 
 
-def _has_commit() -> bool:
-    command = ["git", "cat-file", "-e", COMMIT]
+def _has_commit(commit: str) -> bool:
+    command = ["git", "cat-file", "-e", commit]
     return subprocess.run(command, cwd=PROJECT, check=False, capture_output=True).returncode == 0
 
 
-def _export_commit(source: Path) -> Path:
+def _export_commit(commit: str, source: Path) -> Path:
     archive = source.with_suffix(".tar")
-    command = ["git", "archive", "--output", str(archive), COMMIT]
+    command = ["git", "archive", "--output", str(archive), commit]
     subprocess.run(command, cwd=PROJECT, check=True)
     shutil.unpack_archive(archive, source)
     return source
@@ -106,10 +117,10 @@ def _cost(goal: Goal, version: Version) -> Cost:
     return run_metered(shlex.split(goal.command), version.folder, exit_code=goal.exit_code, variables=variables)
 
 
-def _rows(goal: Goal, before: Cost, now: Cost) -> Iterator[Row]:
+def _rows(goal: Goal, commit: str, before: Cost, now: Cost) -> Iterator[Row]:
     speed = before.cpu_s / now.cpu_s
-    note = f"CPU {now.cpu_s:.1f} s; {COMMIT}: {before.cpu_s:.1f} s"
+    note = f"CPU {now.cpu_s:.1f} s; {commit}: {before.cpu_s:.1f} s"
     yield Row(f"`{goal.command}`: speed", speed, "times", at_least=goal.times_as_fast, note=note)
     memory_percent = 100 * now.memory_mb / before.memory_mb
-    note = f"{now.memory_mb:.0f} MB; {COMMIT}: {before.memory_mb:.0f} MB"
+    note = f"{now.memory_mb:.0f} MB; {commit}: {before.memory_mb:.0f} MB"
     yield Row(f"`{goal.command}`: memory", memory_percent, "%", at_most=goal.memory_percent, note=note)

@@ -10,7 +10,7 @@ from pathlib import Path
 from statistics import median
 from typing import NamedTuple
 
-from benchmarks.rows import Row, Size
+from benchmarks.rows import Row, Size, format_number
 from benchmarks.simulating import simulate
 from chaosctl.experiment.load import load
 from chaosctl.runner.catalogue import catalogue
@@ -113,4 +113,4 @@ def _values(quantity: Quantity, runs: list[RunResult]) -> list[float]:
 
 def _spread(values: list[float], unit: str) -> str:
     """Return the median with the lowest and the highest value, such as "1.3 s (1.1 to 1.8)"."""
-    return f"{median(values):.3g} {unit} ({min(values):.3g} to {max(values):.3g})"
+    return f"{format_number(median(values))} {unit} ({format_number(min(values))} to {format_number(max(values))})"

@@ -1,5 +1,6 @@
 """What a benchmark is given and what it yields: `measure(size: Size) -> Iterator[Row]`."""
 
+import math
 from dataclasses import dataclass
 from enum import StrEnum
 from typing import Literal
@@ -44,5 +45,12 @@ class Row:
 def near(what: str, value: float, unit: str, *, expected: float, tolerance: float, source: str) -> Row:
     """Return a row whose goal is the number that `source` gives. `tolerance` is a share of that number."""
     margin = expected * tolerance
-    note = f"{source}: {expected:.3g} {unit}".rstrip()
+    note = f"{source}: {format_number(expected)} {unit}".rstrip()
     return Row(what, value, unit, at_least=expected - margin, at_most=expected + margin, note=note)
+
+
+def format_number(value: float) -> str:
+    """Return three significant digits, or the whole number if it has more."""
+    if value == math.inf:
+        return "∞"
+    return f"{value:,.0f}" if abs(value) >= 100 else f"{value:.3g}"

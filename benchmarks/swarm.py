@@ -1,4 +1,4 @@
-"""How soon does `explore` find known slips of Raft, Multi-Paxos and Viewstamped Replication?
+"""How soon does `explore` find known bugs of Raft, Multi-Paxos and Viewstamped Replication?
 
 Each search is that of `explore`, with its single faults and its seeds from 0 on, and has a file that names only the
 pattern and its slip. It runs in this process, with the CPU time as its clock. A failure counts only if the correct
@@ -56,7 +56,7 @@ def measure(size: Size) -> Iterator[Row]:
         cpu_s, failure = _search(slip, budget_s)
         found += bool(failure) and slip in SLIPS
         yield Row(f"{slip}: CPU of the search", cpu_s, "s", note=failure or MISSED.get(slip, "not found"))
-    yield Row(f"slips found in {budget_s} s each, of {len(SLIPS)}", found, at_least=11)
+    yield Row(f"known bugs found in {budget_s} s each, of {len(SLIPS)}", found, at_least=11)
 
     leaders = messages = 0
     start_s = time.process_time()

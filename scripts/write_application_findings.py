@@ -132,7 +132,9 @@ def repeat(name: str, finding: Finding) -> list[str] | None:
             found += islice(descriptions(finding, report), 1)
     if not found:
         return None
-    shown = finding.summary + f" Found in {len(found)} of {finding.tries} searches." * (finding.tries > 1)
+    shown = finding.summary
+    if len(found) < finding.tries:
+        shown += " A search can miss it."
     control = "none"
     if finding.control:
         if not _run(name, finding, finding.control, ExitCode.PASSED):

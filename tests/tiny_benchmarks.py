@@ -4,7 +4,7 @@ import subprocess
 import sys
 
 from benchmarks.__main__ import PAGE
-from benchmarks.table import HEADER
+from benchmarks.page import HEADER
 
 
 def assert_tiny_run_works(script):
