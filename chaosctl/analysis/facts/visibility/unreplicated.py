@@ -12,11 +12,13 @@ the others may serve a stale cache. So such a write is not proven to be lost eit
 """
 
 from collections import defaultdict
+from collections.abc import Hashable
 from dataclasses import replace
 from operator import attrgetter
 
 from chaosctl.analysis.facts.consensus.leadership import terms_of
 from chaosctl.analysis.facts.data.values import hashable_set
+from chaosctl.analysis.facts.run.phases import Phases
 from chaosctl.analysis.facts.visibility.accesses import Read, Visibility, Write, kept_somewhere, last_final_reads
 from chaosctl.recording.recording import Recording
 
@@ -51,7 +53,9 @@ def with_unreplicated(recording: Recording, visibility: Visibility) -> Visibilit
 
 
 def state_of_lost(recording: Recording, visibility: Visibility) -> str:
-    """Return "lost", unless the system has no leader, and each lost write is on just the node that acknowledged it."""
+    """Return "lost", unless a cache may hide the writes, or each is on just the node that acknowledged it."""
+    if may_be_hidden_by_cache(recording, visibility):
+        return "missing from the final reads"
     if terms_of(recording) or recording.info.membership.fixed_leader or visibility.is_guess or not visibility.lost:
         return "lost"
     shown: set[tuple[str, Write]] = set()
@@ -59,6 +63,29 @@ def state_of_lost(recording: Recording, visibility: Visibility) -> str:
         shown |= {(read.call.node, write) for write in _returned_by([read], visibility.lost)}
     acknowledged = {(write.call.node, write) for write in visibility.lost}
     return "kept only by the acknowledging node" if shown == acknowledged else "lost"
+
+
+def may_be_hidden_by_cache(recording: Recording, visibility: Visibility) -> bool:
+    """Return whether the database of a service may have all the lost writes, behind stale caches of its replicas.
+
+    Clients read only through the replicas, so they cannot tell. It is possible if each final read that misses a write
+    repeats what its node has returned or written before, and likely if writes go missing even after the last fault.
+    """
+    if not recording.info.service.shares_database or visibility.is_guess or not visibility.reads_whole_keys:
+        return False
+    faults_end_ns = Phases.of(recording).faults_end_ns or 0
+    if not any(write.call.sent_ns >= faults_end_ns for write in visibility.lost):
+        return False
+
+    known = {(write.call.node, write.key, frozenset([write.value])) for write in visibility.writes}
+    for read in visibility.reads:
+        if read.values and not read.call.invoked.final:
+            known.add(_response_of(read))
+    return all(_response_of(read) in known for read in last_final_reads(visibility.reads) if read.missed)
+
+
+def _response_of(read: Read) -> tuple[str, Hashable, frozenset[Hashable]]:
+    return read.call.node, read.key, frozenset(hashable_set(read.values))
 
 
 def _only_leader(recording: Recording, finals: list[Read]) -> str | None:
