@@ -118,7 +118,7 @@ def _outages_of_each_home(recording: Recording) -> Iterator[ListedOutage]:
     """Yield the longest outage of the clients of each home, if they had one."""
     outages = outages_of(recording)
     for home in sorted(outages.homes & outages.troubled_homes):
-        own = notable_outages(outages.of_clients(frozenset([home])))
+        own = notable_outages(outages.without_held_time(outages.of_clients(frozenset([home]))))
         if longest := max(own, key=attrgetter("proven_s"), default=None):
             yield _listed(recording, longest, [home])
 

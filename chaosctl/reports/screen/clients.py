@@ -244,7 +244,15 @@ def _length_of_longest_outage(run: StoredRun) -> str:
     """Return "0.2 s", or "0.2 s in the longest of 3 outages"."""
     count = len(counted_outages(run.recording))
     which = _step_of_longest_outage(run.recording) or (f"in the longest of {count} outages" if count > 1 else "")
-    return join_nonempty(" ", _downtime_text(run), which)
+    return join_nonempty(" ", _downtime_text(run), which, _forced_downtime_remark(run.recording))
+
+
+def _forced_downtime_remark(recording: Recording) -> str:
+    """Return the words that reconcile the downtime with a longer gap in the strip, such as the only node's pause."""
+    forced_s = sum(outage.seconds for outage in outages_of(recording).notable_while_held())
+    if not forced_s:
+        return ""
+    return f"(plus {duration_words(forced_s, digits=2)} in which chaosctl kept it down)"
 
 
 def _step_of_longest_outage(recording: Recording) -> str:

@@ -1,5 +1,7 @@
 """The screen of a service says whether a fault was needed, and tells the requests that conflict."""
 
+import re
+
 import msgspec
 import pytest
 
@@ -197,3 +199,15 @@ def test_only_a_loss_at_a_power_cut_names_the_promise_that_accepts_it(judged, is
     builder.call(9000, 5, f="read", value=[0, None], final=True)
     notes = why_notes(judged(builder, "durability"))
     assert any('"no-fsync"' in note.text for note in notes) == (disk == "lose-unsynced")
+
+
+def test_the_answer_tells_apart_the_time_in_which_a_plan_kept_the_only_node_down(store):
+    builder = RunBuilder(1, workload="echo", subject_kind="service", waits_for_recovery=True, leader_event=None)
+    builder.fault(1000, 4000, "crash", targets=["n1"], keys={"adaptive": True})
+    builder.event(4900, "", "step_ended", "runner", fault="crash", has_recovered=True)
+    for at_ms in range(10, 6000, 20):
+        builder.call(at_ms, 5, "fail:crash" if 1000 <= at_ms < 4500 else "ok", f="echo", value="a")
+    verdict = judge(builder.recording, ExpectTable(), ["echo"], measure_all(builder.recording))
+    answer = answer_of(store(builder, msgspec.to_builtins(verdict)))
+    assert re.search(r"\b3(\.0)? s in which chaosctl", answer)
+    assert "clients of" not in answer
