@@ -15,7 +15,7 @@ from chaosctl.analysis.facts.run.steps import recorded_steps
 from chaosctl.analysis.findings.blame import describe_fault
 from chaosctl.analysis.findings.losses import active_faults
 from chaosctl.analysis.findings.onset import Onset, onset_of, step_control_of
-from chaosctl.faults.node_faults import Crash
+from chaosctl.faults.node_faults import Crash, Pause
 from chaosctl.faults.row import FaultRow
 from chaosctl.faults.wording import name_nodes
 from chaosctl.node.file_points import describe_point
@@ -47,12 +47,22 @@ def origin_clauses(run: StoredRun) -> list[str]:
     first_showed = f"it first showed {_place(run.recording, onset)}"
     control = step_control_of(run)
     if control is None or name not in control.checks:
-        return [f"{first_showed}, but its requests met no fault" if onset.is_conflict_without_fault else first_showed]
+        return [first_showed + _reservation(run, onset)]
     if control.checks[name] is Verdict.FAIL:
         return [f"{NO_FAULT}: {first_showed}, and also in a fresh run without any fault"]
     if set(control.without) != {fault.row.name for fault in onset.faults}:  # `check` has since dated it differently.
         return [first_showed]
     return [first_showed, _control_clause(control, control.checks[name])]
+
+
+def _reservation(run: StoredRun, onset: Onset) -> str:
+    """Return what speaks against the fault as the cause, such as ", but its requests met no fault", or ""."""
+    if onset.is_conflict_without_fault:
+        return ", but its requests met no fault"
+    for name, finding in failed_checks(run).items():
+        if onset_of(finding, run.recording).needs_no_fault:  # The two violations may well have one cause.
+            return f", but the check {name} failed before any fault"
+    return ""
 
 
 def _control_clause(control: ControlRun, result: Verdict) -> str:
@@ -118,4 +128,6 @@ def _unnamed_fault_text(row: FaultRow) -> str:
     """Return "the power cut of n1", or "the partition"."""
     if isinstance(row.fault, Crash):
         return f"the {row.fault.stop_kind} of {name_nodes(row.targets)}"
+    if isinstance(row.fault, Pause):
+        return f"the pause of {name_nodes(row.targets)}"
     return row.fault.noun_phrase(None)

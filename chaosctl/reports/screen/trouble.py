@@ -125,7 +125,11 @@ def _under_load(recording: Recording, calls: Sequence[Call]) -> list[Call]:
 def _main_error(run: StoredRun, calls: Sequence[Call]) -> str:
     """Return the most common error of these requests, in the words of the log if that explains it."""
     typical = max(grouped(calls, attrgetter("last.error_label")).values(), key=len)
-    return _error_logged_for(run, typical) or typical[0].last.error_label or "no response"
+    if logged := _error_logged_for(run, typical):
+        return logged
+    if typical[0].error == "net-timeout":
+        return "no response in time"
+    return typical[0].last.error_label or "no response"
 
 
 def _error_logged_for(run: StoredRun, calls: Sequence[Call]) -> str:

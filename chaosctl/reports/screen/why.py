@@ -20,6 +20,7 @@ from chaosctl.analysis.facts.run.phases import FaultPeriod, Phases
 from chaosctl.analysis.facts.run.separate_nodes import are_nodes_separate
 from chaosctl.analysis.facts.run.steps import fatal_last_power_cut
 from chaosctl.analysis.facts.visibility import visibility_of
+from chaosctl.analysis.facts.visibility.unreplicated import may_be_hidden_by_cache
 from chaosctl.analysis.findings.blame import blame_of, last_fault_before
 from chaosctl.analysis.findings.loss_events import StaleSuccessor, loss_events_of
 from chaosctl.analysis.findings.onset import onset_of
@@ -60,7 +61,7 @@ def why_notes(run: StoredRun) -> list[NoteLine]:
         notes += [NoteLine(DETAIL, text) for text in _last_file_calls(run)]
         notes.append(NoteLine("Accept", _accepting_promise(run)))
     if DURABILITY in failed_checks(run):
-        notes.append(NoteLine("Why", _why_replicas_differ(run.recording)))
+        notes.append(NoteLine("Why", _hint_on_caches(run.recording)))
     if DURABILITY in failed_checks(run) and not nodes_with_disk_loss(run.recording):  # That is no trade-off.
         notes += [NoteLine("Why", _why_lost(run.recording)), NoteLine("Accept", _accepting_threshold(run))]
     if not main_anomaly(run):  # Below the steps, it would seem to explain the damage.
@@ -79,10 +80,13 @@ def _notes_on_separate_nodes(recording: Recording) -> list[NoteLine]:
 # Lost writes.
 
 
-def _why_replicas_differ(recording: Recording) -> str:
-    if not (recording.info.service.shares_database and visibility_of(recording).unreplicated):
-        return ""
-    return "The replicas share a database, but disagree. Does each have a cache?"
+def _hint_on_caches(recording: Recording) -> str:
+    visibility = visibility_of(recording)
+    if recording.info.service.shares_database and visibility.unreplicated:
+        return "The replicas share a database, but disagree. Does each have a cache?"
+    if may_be_hidden_by_cache(recording, visibility):
+        return "Reads kept returning older values. Does the service cache them?"
+    return ""
 
 
 def _why_lost(recording: Recording) -> str:

@@ -61,7 +61,7 @@ def explain_violation(
     diagnosis = _Diagnosis(operations, model, result)
     blamed = diagnosis.blamed
     why = _why_invalid(key, calls[blamed.number], blamed, diagnosis.overwrite)
-    remarks = {blamed.number: ", a stale value"} if diagnosis.overwrite else {}
+    remarks = {blamed.number: ", a stale value" if diagnosis.overwrite else ", an impossible result"}
     evidence = [
         _call_evidence(key, calls[number], diagnosis.end_row, remarks.get(number, ""))
         for number in diagnosis.numbers_to_show()

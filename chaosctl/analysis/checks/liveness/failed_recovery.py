@@ -40,6 +40,7 @@ from chaosctl.analysis.findings.advice import (
 from chaosctl.analysis.findings.liveness import as_suspected, despite_delays, why_no_spare_capacity
 from chaosctl.analysis.findings.result import Advice, CheckResult, overdue, untested
 from chaosctl.analysis.findings.slow_recovery import answers_with_errors, delay_by_machine, suspected_for_delay
+from chaosctl.faults.wording import name_nodes
 from chaosctl.recording.calls import calls_named, calls_of
 from chaosctl.recording.event_types.runner import NotRecovered, ProgramsRestarted, UnavailableOperation
 from chaosctl.recording.events import events_of
@@ -227,15 +228,16 @@ def _may_have_lost_each_attempt(recording: Recording, outage: NotRecovered, oper
 
 
 def _symptom_text(recording: Recording, outage: NotRecovered, worst: UnavailableOperation) -> str:
-    """Describe the worst operation, with all nodes that fail it alike: "n1 remained unavailable for write"."""
+    """Describe the worst operation, with all nodes that fail it alike: "n1 and n2 rejected every write"."""
     alike = [other for other in outage.unserved if other.kind == worst.kind and other.is_required == worst.is_required]
-    nodes = ", ".join(dict.fromkeys(other.node for other in alike if other.key == worst.key))
+    nodes = name_nodes(list(dict.fromkeys(other.node for other in alike if other.key == worst.key)))
     match worst.symptom:
         case "fails":
-            operation = f"the final {worst.kind}" if worst.is_final else worst.kind
+            operation = f"the final {worst.kind}" if worst.is_final else f"each {worst.kind}"
             if not (worst.is_final or worst.key):  # Naming only one kind would suggest that the others work.
                 failing = (other for other in outage.unserved if (other.node, other.key) == (worst.node, ""))
-                operation = " and ".join(dict.fromkeys(other.kind for other in failing if other.symptom == "fails"))
+                kinds = dict.fromkeys(f'"{other.kind}"' for other in failing if other.symptom == "fails")
+                operation = f"{' and '.join(kinds)} requests"
             if worst.key:
                 operation += f" of {_object_name(recording, worst.key)}"
             return f"{nodes} remained unavailable for {operation}"

@@ -18,7 +18,7 @@ GAVE_UP = (
 
 def test_an_outage_names_every_kind_of_operation_that_stayed_down():
     both = GAVE_UP.replace("}]", '},{"node":"n1","kind":"write","error":"net-timeout","is_required":true}]')
-    assert "for read and write" in RecordingBuilder(both).call("read", 0, 5).check("progress").why
+    assert 'for "read" and "write"' in RecordingBuilder(both).call("read", 0, 5).check("progress").why
 
 
 @pytest.mark.parametrize(
@@ -80,7 +80,7 @@ def test_a_fault_that_never_started_does_not_excuse_a_service_that_hangs():
 
 def test_an_outage_is_blamed_on_the_last_fault_that_started():
     run = RecordingBuilder(GAVE_UP, waits_for_recovery=True).call("read", 0, 5).fault(1000, 2000)
-    assert "read after split," in run.fault_row("never", 8000, name="crash").check("progress").why
+    assert "requests after split," in run.fault_row("never", 8000, name="crash").check("progress").why
 
 
 def test_timeouts_are_not_blamed_on_a_fault_that_never_started():
