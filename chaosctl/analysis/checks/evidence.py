@@ -71,6 +71,16 @@ def operation_evidence(operation: Operation, text: str, *, comma: bool = False) 
     return timed_evidence(text, operation.time, comma=comma, operations=(operation.index,))
 
 
+def client_evidence(operation: Operation, text: str) -> Evidence:
+    """Cite an operation in a text that begins with the name of its client."""
+    return by_client(operation, operation_evidence(operation, text))
+
+
+def by_client(operation: Operation, evidence: Evidence) -> Evidence:
+    """State that a text begins with the name of this operation's client. "process 3" needs no introduction."""
+    return replace(evidence, is_by_client=bool(operation.client))
+
+
 # Parts of sentences.
 
 

@@ -12,7 +12,7 @@ MISSED_WRITES: tuple[CountedAnomaly, ...] = (*MISSING_WRITES, "stale-reads")
 """The counts that show that any read lacks an acknowledged write."""
 
 CAME_BACK = "came back"
-"""The effect of a lost delete. Unlike other effects it is a verb, so it needs no "was" before it."""
+"""The effect of a lost delete. It is a verb, and so also its own predicate."""
 
 STILL_RETURNED = "still returned by stale reads"
 """The effect of a lost delete whose value never left, as when a cache keeps it."""
@@ -21,15 +21,35 @@ UNDONE_DELETE = (CAME_BACK, STILL_RETURNED)
 
 
 def at_least_one(
-    finding: CheckResult, unit: str, effect: str, counted_as: tuple[CountedAnomaly, ...] = ()
+    finding: CheckResult,
+    unit: str,
+    effect: str,
+    counted_as: tuple[CountedAnomaly, ...] = (),
+    *,
+    plural: str = "",
+    predicate: str = "",
 ) -> CheckResult:
     """Return a finding with the damage of its one example, for a check that has not looked for further ones.
 
     The damage has the time of the latest evidence.
     """
     times_ns = sorted(fact.time_ns for fact in finding.evidence if fact.time_ns is not None)
-    damage = Damage(1, unit, effect, is_lower_bound=True, times_ns=tuple(times_ns[-1:]), counted_as=counted_as)
+    damage = Damage(
+        1,
+        unit,
+        effect,
+        is_lower_bound=True,
+        times_ns=tuple(times_ns[-1:]),
+        counted_as=counted_as,
+        plural=plural,
+        predicate=predicate,
+    )
     return finding.with_damage(damage)
+
+
+def units_of(substance: str, amount: float, effect: str, *, is_lower_bound: bool = False) -> Damage:
+    """Return a damage to "money" or "goods", such as "10 units of money created"."""
+    return Damage(amount, f"unit of {substance}", effect, is_lower_bound=is_lower_bound, plural=f"units of {substance}")
 
 
 def missing_at_end(acknowledged_ns: Iterable[int], noun: str) -> Damage:

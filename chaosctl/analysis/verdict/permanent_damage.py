@@ -11,6 +11,8 @@ from chaosctl.analysis.facts.transactions.balances import nodes_missing_a_commit
 from chaosctl.recording.files.verdict_document import Damage, Verdict, VerdictDocument
 from chaosctl.recording.recording import Recording
 
+SUBSTANCES = {"unit of money": "money", "unit of goods": "goods"}
+
 
 def permanent_damage(recording: Recording, verdict: VerdictDocument) -> str:
     """Return a few words such as "money lost" or "orders partially committed", or "" if everything was repaired."""
@@ -28,5 +30,4 @@ def permanent_damage(recording: Recording, verdict: VerdictDocument) -> str:
 
 def _without_amount(damage: Damage) -> str:
     """Return the kind of a damage. Its amount would be that of the run, and not of the fault's real duration."""
-    _unit, _of, substance = damage.unit.partition(" of ")
-    return f"{substance or damage.unit + 's'} {damage.effect}"
+    return f"{SUBSTANCES.get(damage.unit, damage.units)} {damage.effect}"

@@ -11,7 +11,6 @@ Operations are identified by the `index` of their rows in history.jsonl.
 """
 
 import math
-import re
 from collections.abc import Iterable, Mapping, Sequence
 from enum import IntEnum, StrEnum
 from typing import Any, Literal, NamedTuple
@@ -19,7 +18,7 @@ from typing import Any, Literal, NamedTuple
 import msgspec
 
 from chaosctl.support.errors import ExitCode
-from chaosctl.support.text import join_sentences, plural
+from chaosctl.support.text import join_sentences
 
 SIMULATION_LIMIT = "simulation-limit"
 """The `cause` of a run that the simulation had to stop: a deadlock, an endless loop or a storm of messages."""
@@ -112,6 +111,8 @@ class Evidence(msgspec.Struct, frozen=True):
     """The sentence without its time, for tables that have a column of times. If this is empty, they show `text`."""
     restarts: int = 0
     """How often the node of an event had restarted. `text` says so, and `untimed_text` does not."""
+    is_by_client: bool = False
+    """Whether the sentence begins with the name of a client, such as "c5", which a screen introduces as a client."""
 
 
 class LinearizationStep(msgspec.Struct, kw_only=True):
@@ -201,11 +202,11 @@ class Anomaly(msgspec.Struct, frozen=True):
 
 
 class Damage(msgspec.Struct, frozen=True):
-    """The impact of one finding on the data: `Damage(10, "unit of money", "created")`."""
+    """The impact of one finding on the data: `Damage(2, "seat", "sold twice")`."""
 
     amount: int | float
     unit: str
-    """What `amount` counts, in the singular. It needs a regular plural, as "seat" and "write from a leader" have."""
+    """What `amount` counts, in the singular."""
     effect: str
     """What happened to these units, such as "created", "lost" or "applied twice"."""
     out_of: int | None = None
@@ -216,6 +217,10 @@ class Damage(msgspec.Struct, frozen=True):
     """When the cases happened, if the run shows that. For a lost write, this is the time of its acknowledgement."""
     counted_as: tuple[CountedAnomaly, ...] = ()
     """The counts that include this damage. If the check forbids one that is above 0, reports give it instead."""
+    plural: str = ""
+    """The plural of `unit`, such as "units of money", unless it just adds an "s"."""
+    predicate: str = ""
+    """The effect as the end of a sentence, such as "had a wrong sum", unless it just follows "was" or "were"."""
 
     @classmethod
     def of_cases(
@@ -226,11 +231,13 @@ class Damage(msgspec.Struct, frozen=True):
         *,
         out_of: int | None = None,
         counted_as: tuple[CountedAnomaly, ...] = (),
+        predicate: str = "",
     ) -> "Damage":
         """Return the damage that has one case at each of these times. Very long lists of times are downsampled."""
         ordered = sorted(times_ns)
         step = max(1, math.ceil(len(ordered) / MAX_DAMAGE_TIMES))
-        return cls(len(ordered), unit, effect, out_of, times_ns=tuple(ordered[::step]), counted_as=counted_as)
+        kept_ns = tuple(ordered[::step])
+        return cls(len(ordered), unit, effect, out_of, times_ns=kept_ns, counted_as=counted_as, predicate=predicate)
 
     @property
     def is_total(self) -> bool:
@@ -240,10 +247,24 @@ class Damage(msgspec.Struct, frozen=True):
     @property
     def text(self) -> str:
         """The damage in words, such as "10 units of money created" or "at least 1 of 90 reads stale"."""
+        return f"{self._subject(self.out_of)} {self.effect}"
+
+    @property
+    def clause(self) -> str:
+        """The damage with a verb, such as "1 transfer was applied twice" or "2 final reads had a wrong sum"."""
+        verb = "was" if self.amount == 1 else "were"
+        out_of = None if self.out_of == self.amount else self.out_of
+        return f"{self._subject(out_of)} {self.predicate or f'{verb} {self.effect}'}"
+
+    @property
+    def units(self) -> str:
+        return self.plural or f"{self.unit}s"
+
+    def _subject(self, out_of: int | None) -> str:
         number = f"at least {self.amount}" if self.is_lower_bound else str(self.amount)
-        noun, *complement = re.split(r" (?=(?:of|from|for|with|in|on) )", self.unit, maxsplit=1)
-        counted = plural(self.amount, noun) if self.out_of is None else f"of {self.out_of} {noun}s"
-        return " ".join([number, counted, *complement, self.effect])
+        if out_of is not None:
+            return f"{number} of {out_of} {self.units}"
+        return f"{number} {self.unit if self.amount == 1 else self.units}"
 
 
 class Incident(msgspec.Struct, frozen=True):

@@ -13,8 +13,6 @@ For a real program, the second sentence says instead where the failure first sho
 from collections.abc import Sequence
 from enum import Enum, auto
 
-from msgspec.structs import replace
-
 from chaosctl.analysis.checks import DURABILITY, STAYS_READABLE
 from chaosctl.analysis.checks.consensus.stale_leaders import Fencing
 from chaosctl.analysis.checks.data_types.readable_records import describe_first_error
@@ -24,7 +22,6 @@ from chaosctl.analysis.facts.run.phases import FaultPeriod
 from chaosctl.analysis.facts.run.steps import early_stop
 from chaosctl.analysis.facts.visibility import visibility_of
 from chaosctl.analysis.findings.blame import blame_of, fault_behind_command
-from chaosctl.analysis.findings.damage import CAME_BACK
 from chaosctl.analysis.findings.onset import step_control_of
 from chaosctl.analysis.metrics import measures_damage
 from chaosctl.analysis.verdict.checking import skipped_checks
@@ -34,7 +31,6 @@ from chaosctl.recording.files.measurements import MeasuredValue
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.files.verdict_document import (
     CheckResult,
-    Damage,
     Rank,
     ThresholdResult,
     Verdict,
@@ -62,7 +58,7 @@ from chaosctl.reports.wording.threshold_text import (
     missed_threshold_clause,
     threshold_text,
 )
-from chaosctl.support.text import as_clause, printable
+from chaosctl.support.text import as_clause, capitalized, printable
 
 ELECTION_DATA_TYPES = ("leadership", "none")
 """They store no data. What they must keep consistent is who the leader is."""
@@ -96,7 +92,8 @@ def answer_of(run: StoredRun, *, names_all_damage: bool = False) -> str:
             clauses = [failure, first_error, _stop_clause(run), further_damage, _exit_clause(run)]
     else:
         clauses = [data_clause(run), clients_clause(run)]
-    return printable(" ".join(_sentence(run.recording, clause) for clause in clauses if clause))
+    names = ("chaosctl", *run.recording.info.nodes)
+    return printable(" ".join(f"{capitalized(clause, names)}." for clause in clauses if clause))
 
 
 def _clauses_of_failure(run: StoredRun) -> list[str]:
@@ -139,7 +136,7 @@ def _further_damage_clause(run: StoredRun) -> str:
     if main is None or _exception_clause(run):
         return ""
     others = [anomaly for anomaly in found_anomalies(run) if anomaly.check and anomaly != main]
-    return ", and ".join(_damage_clause(anomaly.damage) for anomaly in others if anomaly.damage)
+    return ", and ".join(anomaly.damage.clause for anomaly in others if anomaly.damage)
 
 
 def brief_answer(run: StoredRun) -> str:
@@ -188,13 +185,6 @@ def _exit_clause(run: StoredRun) -> str:
     return next((as_clause(check.claim) for check in failed_checks(run).values() if check.has_exits), "")
 
 
-def _sentence(recording: Recording, clause: str) -> str:
-    first_word = clause.partition(" ")[0]
-    if clause.startswith(("chaosctl", *recording.info.nodes)) or "." in first_word:  # A name keeps its case.
-        return f"{clause}."
-    return f"{clause[:1].upper()}{clause[1:]}."
-
-
 # The data.
 
 
@@ -207,12 +197,12 @@ def data_clause(run: StoredRun) -> str:
         return as_clause(unreadable.claim)
     anomaly = main_anomaly(run)
     if anomaly and anomaly.damage and anomaly.counted_as == "unreplicated-writes":
-        return f"{_damage_clause(anomaly.damage)}, although present on {visibility_of(run.recording).holders}"
+        return f"{anomaly.damage.clause}, although present on {visibility_of(run.recording).holders}"
     if anomaly and anomaly.damage:
         blame = blame_of(run, anomaly.check)
         if blame.explains_all and len(blame.causes) <= MAX_CAUSES:
-            return _with_causes(run.recording, blame.causes, _damage_clause(anomaly.damage))
-        return _damage_clause(anomaly.damage)
+            return _with_causes(run.recording, blame.causes, anomaly.damage.clause)
+        return anomaly.damage.clause
     if finding := _first_failed(run, is_about_data=True):
         return f"{finding}, but no check found wrong data" if is_data_intact(run) else finding
     return _tolerated_clause(run) or _intact_data_clause(run)
@@ -253,7 +243,7 @@ def _tolerated_clause(run: StoredRun) -> str:
     anomaly = next(iter(found_anomalies(run)), None)
     if anomaly is None or anomaly.damage is None:
         return ""
-    clause = _damage_clause(anomaly.damage)
+    clause = anomaly.damage.clause
     if run.verdict is None or run.verdict.verdict is not Verdict.PASS:
         return clause
     if any(threshold.metric == anomaly.counted_as for threshold in run.thresholds):
@@ -262,17 +252,6 @@ def _tolerated_clause(run: StoredRun) -> str:
     if promises := run.recording.info.contract.promises:
         return f'the promise "{", ".join(promises)}" was kept: {clause}, which it allows{doubt}'
     return f"every check passed: {clause}, which the checks allow{doubt}"
-
-
-def _damage_clause(damage: Damage) -> str:
-    """Return "1 transfer was applied twice", or "2 final reads had a wrong sum"."""
-    predicate = f"was {damage.effect}" if damage.amount == 1 else f"were {damage.effect}"
-    if damage.effect.startswith("with "):
-        predicate = damage.effect.replace("with", "had", 1)
-    elif damage.effect == CAME_BACK:
-        predicate = CAME_BACK
-    out_of = None if damage.out_of == damage.amount else damage.out_of
-    return replace(damage, effect=predicate, out_of=out_of).text
 
 
 class _Proof(Enum):

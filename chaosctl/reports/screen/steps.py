@@ -136,13 +136,12 @@ def _when(run: StoredRun, time_ns: int) -> str:
 
 def _evidence(recording: Recording, check: CheckResult, diagram: Diagram) -> list[_Moment]:
     """Return the evidence that has a time, in order."""
-    clients = tuple({f"{row.client} " for row in recording.operations if row.client})
     elections = {term.start_ns: term.node for term in terms_of(recording)}
     in_flight_ns = _arrivals_after_crash_ns(diagram)
     moments: list[_Moment] = []
     for time_ns, piece in _timed_pieces(recording, check, diagram):
         text = piece.untimed_text or piece.text
-        if text.startswith(clients):
+        if piece.is_by_client:
             text = f"client {text}"
         if any(text == earlier.text for earlier in moments):
             text += " again"

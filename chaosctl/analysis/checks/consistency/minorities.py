@@ -14,7 +14,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from chaosctl.analysis.checks.check import Check, Timing
-from chaosctl.analysis.checks.evidence import client_name, operation_evidence
+from chaosctl.analysis.checks.evidence import client_evidence, client_name, operation_evidence
 from chaosctl.analysis.checks.needs import Sent
 from chaosctl.analysis.facts.consensus.quorums import quorum_at
 from chaosctl.analysis.facts.run.phases import fault_periods
@@ -156,7 +156,7 @@ def _report_minority_answer(recording: Recording, call: Call, side: _Minority) -
     voters = quorum_at(recording, side.start_ns).voters
     noun = "nodes" if len(voters) == len(recording.info.nodes) else "voters"
     size = f"{len(side.nodes & voters)} of {len(voters)} {noun}"
-    sent = operation_evidence(request, f"{client_name(request)} sent {request.f} to {request.node}")
+    sent = client_evidence(request, f"{client_name(request)} sent {request.f} to {request.node}")
     return violated(
         f"{call.last.node} completed an operation although its side of the partition had no majority ({size}).",
         replace(sent, faults=(side.fault_occurrence,)),

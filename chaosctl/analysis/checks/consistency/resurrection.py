@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from msgspec.structs import replace
 
 from chaosctl.analysis.checks.check import Check, Timing
-from chaosctl.analysis.checks.evidence import caller_name, key_name, operation_evidence, value_text
+from chaosctl.analysis.checks.evidence import caller_name, client_evidence, key_name, operation_evidence, value_text
 from chaosctl.analysis.checks.final_reads import why_still_deferred, why_still_lagging
 from chaosctl.analysis.checks.needs import CompleteRun, Succeeded
 from chaosctl.analysis.facts.data.deletes import may_read_stale
@@ -95,10 +95,11 @@ def _report(recording: Recording, cases: Sequence[Resurrection]) -> CheckResult:
         effect,
         out_of=resurrections_of(recording).compared_count,
         counted_as=MISSING_WRITES if lost else MISSED_WRITES,
+        predicate=CAME_BACK if effect == CAME_BACK else "",
     )
     case = min(cases, key=lambda each: each.first.call.last.index)
     deleted, found = _what_happened(recording, case, case.first)
-    evidence = [operation_evidence(case.delete.call.last, deleted), operation_evidence(case.first.call.last, found)]
+    evidence = [client_evidence(case.delete.call.last, deleted), operation_evidence(case.first.call.last, found)]
     if may_read_stale(info) and not case.first.call.invoked.final:  # Only a final read shows that it stays.
         last = case.reads[-1]
         evidence.append(operation_evidence(last.call.last, _what_happened(recording, case, last)[1]))
@@ -119,7 +120,7 @@ def _with_racing_write(finding: CheckResult, info: RunInfo, case: Resurrection) 
         return finding
     update, delete = case.racing_write.call, case.delete.call
     value = value_text(case.racing_write.value)
-    raced = operation_evidence(update.last, f"{caller_name(update)} raced the delete with an update to {value}")
+    raced = client_evidence(update.last, f"{caller_name(update)} raced the delete with an update to {value}")
     deleted, *reads = finding.evidence
     finding = replace(finding, evidence=[deleted, raced, *reads])
     finding = finding.with_detail(f"The update to {value} had raced the delete.")

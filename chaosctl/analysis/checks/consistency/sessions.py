@@ -24,7 +24,7 @@ from typing import ClassVar, Literal, NamedTuple
 from msgspec.structs import replace
 
 from chaosctl.analysis.checks.check import Check, Timing
-from chaosctl.analysis.checks.evidence import call_text, count_text, operation_evidence
+from chaosctl.analysis.checks.evidence import call_text, client_evidence, count_text
 from chaosctl.analysis.checks.linearizability.models import KeyValue, Model, Register
 from chaosctl.analysis.checks.needs import CompleteRun, Sent
 from chaosctl.analysis.facts.data.decoding import Access, decoded_history
@@ -83,7 +83,7 @@ class _StaleAccess(NamedTuple):
 
     def violation(self) -> CheckResult:
         cited = (*self.witnesses, self.read)
-        evidence = [operation_evidence(each.call.last, call_text(each.call, each.key)) for each in cited]
+        evidence = [client_evidence(each.call.last, call_text(each.call, each.key)) for each in cited]
         finding = violated(f"{call_text(self.read.call, self.read.key)}, {self.complaint}.", *evidence)
         return finding.about("operation", self.read.call.invoked.index)
 
@@ -96,6 +96,7 @@ class SessionGuarantee(Check):
     needs = (Sent(*WRITES), CompleteRun())
     guarantee_text: ClassVar[str]
     damage_text: ClassVar[str]
+    damage_predicate: ClassVar[str] = ""
     """What is wrong with the reads that violate it. Their count is a lower bound, as not all versions have an order."""
 
     def __init__(self, model: Model | None = None) -> None:
@@ -109,7 +110,9 @@ class SessionGuarantee(Check):
         results = list(self.judge_reads(history.sessions))
         read_count = len(results)
         if stale := [each for each in results if each is not None]:
-            damage = Damage.of_cases((each.read.call.ended_ns for each in stale), "read", self.damage_text)
+            damage = Damage.of_cases(
+                (each.read.call.ended_ns for each in stale), "read", self.damage_text, predicate=self.damage_predicate
+            )
             return stale[0].violation().with_damage(replace(damage, is_lower_bound=True, counted_as=("stale-reads",)))
         if not read_count:
             why = "Nothing to check: no read followed a write that it had to observe."
@@ -192,6 +195,7 @@ class MonotonicWrites(SessionGuarantee):
     violation = "writes were seen out of order"
     guarantee_text = "every process's writes were seen in its order"
     damage_text = "with one client's writes out of order"
+    damage_predicate = "had one client's writes out of order"
 
     def judge_reads(self, sessions: list[Session]) -> Iterator[_StaleAccess | None]:
         dependencies_by_write = _dependencies_of_writes(sessions, on="writes")
@@ -209,6 +213,7 @@ class WritesFollowReads(SessionGuarantee):
     violation = "a write was seen before its cause"
     guarantee_text = "every write was seen after what its writer had read"
     damage_text = "with a write, but without what its writer had read"
+    damage_predicate = "had a write, but not what its writer had read"
 
     def judge_reads(self, sessions: list[Session]) -> Iterator[_StaleAccess | None]:
         dependencies_by_write = _dependencies_of_writes(sessions, on="reads")

@@ -3,7 +3,7 @@
 from msgspec.structs import replace
 
 from chaosctl.analysis.checks.check import Check, Timing
-from chaosctl.analysis.checks.evidence import caller_name, count_text, key_name, operation_evidence
+from chaosctl.analysis.checks.evidence import caller_name, client_evidence, count_text, key_name, operation_evidence
 from chaosctl.analysis.checks.needs import Succeeded
 from chaosctl.analysis.facts.data.values import to_json
 from chaosctl.analysis.facts.records.record_fields import WrongField, compared_reads, field_roles, wrong_fields
@@ -73,10 +73,11 @@ def _damage(cases: list[WrongField], record_count: int) -> Damage:
     """Count the records in which one field was wrong."""
     firsts = first_of_each(cases, lambda each: each.record).values()
     field = cases[0].field
-    effect = f"with {_difference(field)}"
+    wrong = _difference(field)
     if any((each.field.sent, each.field.found) != (field.sent, field.found) for each in firsts):
-        effect = f"with a wrong {field.name}, such as {field.found or 'none'} instead of {field.sent}"
-    return Damage.of_cases((each.read.ended_ns for each in firsts), "record", effect, out_of=record_count)
+        wrong = f"a wrong {field.name}, such as {field.found or 'none'} instead of {field.sent}"
+    times_ns = (each.read.ended_ns for each in firsts)
+    return Damage.of_cases(times_ns, "record", f"with {wrong}", out_of=record_count, predicate=f"had {wrong}")
 
 
 def _difference(field: ChangedField) -> str:
@@ -93,11 +94,11 @@ def _evidence(recording: Recording, wrong: WrongField) -> list[Evidence]:
     is_omitted = field_roles(recording)[field.name] is FieldRole.KEPT
     sender = _main_attempt(record.creates) if is_omitted else shown
     sent = f"{caller_name(sender)} {sender.verb}d {name} with {field.name} {field.sent}"
-    evidence = [operation_evidence(sender.invoked, sent)]
+    evidence = [client_evidence(sender.invoked, sent)]
     if sender is not shown:
         # Reports show only the operations of the first and the last piece.
         evidence = [replace(evidence[0], operations=(sender.invoked.index, shown.invoked.index))]
-        evidence.append(operation_evidence(shown.invoked, f"{caller_name(shown)} updated it without {field.name}"))
+        evidence.append(client_evidence(shown.invoked, f"{caller_name(shown)} updated it without {field.name}"))
     found = f"without {field.name}" if field.found is None else f"with {field.name} {field.found}"
     return [
         *evidence,

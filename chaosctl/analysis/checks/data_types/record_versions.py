@@ -6,7 +6,14 @@ from collections.abc import Iterator
 from msgspec.structs import replace
 
 from chaosctl.analysis.checks.check import Check, Timing
-from chaosctl.analysis.checks.evidence import MAX_VALUE_CHARS, caller_name, count_text, key_name, operation_evidence
+from chaosctl.analysis.checks.evidence import (
+    MAX_VALUE_CHARS,
+    caller_name,
+    client_evidence,
+    count_text,
+    key_name,
+    operation_evidence,
+)
 from chaosctl.analysis.checks.needs import OfDataType, Sent
 from chaosctl.analysis.facts.data.deletes import is_conflict
 from chaosctl.analysis.facts.records.record_versions import AppliedUpdate, Rivals, rivals_of
@@ -85,7 +92,7 @@ def _read_evidence(rivals: Rivals) -> Iterator[Evidence]:
     for read in reads[-1:]:
         found = f"{rivals.base.value} with version {_version_text(rivals)}"
         source = f"{key_name(read, rivals.record.key)} through {read.node}"
-        yield operation_evidence(read.last, f"{caller_name(read)} read {found} from {source}")
+        yield client_evidence(read.last, f"{caller_name(read)} read {found} from {source}")
 
 
 def _update_evidence(rivals: Rivals, effect: AppliedUpdate) -> Iterator[Evidence]:
@@ -95,7 +102,7 @@ def _update_evidence(rivals: Rivals, effect: AppliedUpdate) -> Iterator[Evidence
     if proof is update:
         yield operation_evidence(update.last, f"{update.node} acknowledged {change} to {caller_name(update)}")
     else:
-        yield operation_evidence(update.invoked, f"{caller_name(update)} sent {change} to {update.node}")
+        yield client_evidence(update.invoked, f"{caller_name(update)} sent {change} to {update.node}")
         yield operation_evidence(proof.last, f"{proof.node} returned {value}")
 
 

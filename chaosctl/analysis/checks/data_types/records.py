@@ -12,7 +12,14 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from chaosctl.analysis.checks.check import Check, Timing
-from chaosctl.analysis.checks.evidence import caller_name, count_text, key_name, operation_evidence, value_text
+from chaosctl.analysis.checks.evidence import (
+    caller_name,
+    client_evidence,
+    count_text,
+    key_name,
+    operation_evidence,
+    value_text,
+)
 from chaosctl.analysis.checks.needs import CompleteRun, Sent
 from chaosctl.analysis.facts.data.deletes import may_read_stale
 from chaosctl.analysis.facts.data.pages import ListedItem, Place, may_have_unread_pages, skipped_items
@@ -84,7 +91,7 @@ def _record_name(record: RecordHistory) -> str:
 
 def _create_evidence(create: Call) -> Evidence:
     created = f"{caller_name(create)} created {value_text(create.result[1])} through {create.node}"
-    return operation_evidence(create.last, f"{created}, and received ID {value_text(id_in(create))}")
+    return client_evidence(create.last, f"{created}, and received ID {value_text(id_in(create))}")
 
 
 # Repeated writes.
@@ -147,7 +154,7 @@ def _second_id(record: RecordHistory, attempts: list[Call]) -> _SecondEffect | N
         return None
     first, second = creates[:2]
     repeat = f"{_repeat_text(first, second)}, and received ID {value_text(id_in(second))}"
-    return _SecondEffect(record, [_create_evidence(first), operation_evidence(second.last, repeat)], (first, second))
+    return _SecondEffect(record, [_create_evidence(first), client_evidence(second.last, repeat)], (first, second))
 
 
 def _second_in_list(recording: Recording, record: RecordHistory) -> _SecondEffect | None:
@@ -157,9 +164,9 @@ def _second_in_list(recording: Recording, record: RecordHistory) -> _SecondEffec
     attempts = [call for call in received_creates(record) if call.invoked.index < listing.last.index]
     first, *repeats = attempts
     sent = f"{caller_name(first)} sent create {record.name} to {first.node}{_ending_of(first)}"
-    evidence = [operation_evidence(first.invoked, sent)]
+    evidence = [client_evidence(first.invoked, sent)]
     for repeat in repeats[:1]:
-        evidence.append(operation_evidence(repeat.invoked, f"{_repeat_text(first, repeat)}{_ending_of(repeat)}"))
+        evidence.append(client_evidence(repeat.invoked, f"{_repeat_text(first, repeat)}{_ending_of(repeat)}"))
     evidence.append(operation_evidence(listing.last, f"{listing.node} listed two records for create {record.name}"))
     # Any attempt may have made the second record. But a later one has only confirmed what the first two did at once.
     is_race = bool(repeats) and _overlap(first, repeats[0])
@@ -241,9 +248,9 @@ def _may_take_effect_between(write: Call, first: Call, last: Call) -> bool:
 def _update_evidence(record: RecordHistory, first: Call, newer: Call, repeat: Call, read: Call) -> list[Evidence]:
     name, value = _record_name(record), value_text(first.result[1])
     return [
-        operation_evidence(first.last, f"{caller_name(first)} updated {name} to {value} through {first.node}"),
+        client_evidence(first.last, f"{caller_name(first)} updated {name} to {value} through {first.node}"),
         operation_evidence(newer.last, f"{newer.node} had the newer value {value_text(newer.result[1])}"),
-        operation_evidence(repeat.invoked, f"{caller_name(repeat)} repeated the update to {value}"),
+        client_evidence(repeat.invoked, f"{caller_name(repeat)} repeated the update to {value}"),
         operation_evidence(read.last, f"{read.node} returned {value} for {name} again"),
     ]
 

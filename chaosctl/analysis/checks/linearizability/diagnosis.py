@@ -23,7 +23,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from chaosctl.analysis.checks.evidence import call_text, key_name, responder_name, timed_evidence, value_text
+from chaosctl.analysis.checks.evidence import by_client, call_text, key_name, responder_name, timed_evidence, value_text
 from chaosctl.analysis.checks.linearizability.models import Model
 from chaosctl.analysis.checks.linearizability.plan import NO_VALUE, ObjectOperation
 from chaosctl.analysis.checks.linearizability.search import LinearizationResult, search
@@ -76,9 +76,13 @@ def explain_violation(
             "Value", _compared_value(key, calls[blamed.number], blamed, counterexample)
         )
 
-    effect = "with an outdated value" if diagnosis.overwrite else "impossible in any order of the operations"
+    effect, predicate = "impossible in any order of the operations", ""
+    if diagnosis.overwrite:
+        effect, predicate = "with an outdated value", "had an outdated value"
     times_ns = (calls[blamed.number].ended_ns,)
-    damage = Damage(1, "response", effect, is_lower_bound=True, times_ns=times_ns, counted_as=MISSED_WRITES)
+    damage = Damage(
+        1, "response", effect, is_lower_bound=True, times_ns=times_ns, counted_as=MISSED_WRITES, predicate=predicate
+    )
     return replace(violation, contradiction=counterexample).about("operation", counterexample.stuck).with_damage(damage)
 
 
@@ -259,10 +263,11 @@ def _why_invalid(key: Hashable, call: Call, operation: ObjectOperation, overwrit
 def _call_evidence(key: Hashable, call: Call, end_row: int, remark: str) -> Evidence:
     """Describe a call as it stood at row `end_row`, where the invalid prefix ends."""
     if call.outcome == "ok" and call.last.index <= end_row:
-        return timed_evidence(call_text(call, key), call.last.time, remark, operations=(call.last.index,))
+        cited = timed_evidence(call_text(call, key), call.last.time, remark, operations=(call.last.index,))
+        return by_client(call.invoked, cited)
     text = call_text(call, key, mark_unanswered=False)
     suffix = ", completed later" if call.outcome == "ok" else ", no response"
-    return timed_evidence(text, call.invoked.time, suffix, operations=(call.invoked.index,))
+    return by_client(call.invoked, timed_evidence(text, call.invoked.time, suffix, operations=(call.invoked.index,)))
 
 
 def _state_text(state: object) -> str:

@@ -15,6 +15,7 @@ from chaosctl.analysis.facts.transactions.balances import (
     unit_of,
 )
 from chaosctl.analysis.facts.transactions.transactions import branches_of, transactions_of, transfer_id_of
+from chaosctl.analysis.findings.damage import units_of
 from chaosctl.analysis.findings.result import CheckResult, ComparedValue, Damage
 from chaosctl.recording.calls import calls_of
 from chaosctl.recording.event_types.transactions import AcceptedTransfer, Committed, Effects, StepRefused
@@ -47,7 +48,7 @@ def damaged_amounts(amounts: Iterable[tuple[str, int]], effect: str) -> list[Dam
     sums: Counter[str] = Counter()
     for account, amount in amounts:
         sums[unit_of(account)] += amount
-    return [Damage(amount, f"unit of {unit}", effect) for unit, amount in sums.items()]
+    return [units_of(unit, amount, effect) for unit, amount in sums.items()]
 
 
 @cached_per_recording

@@ -41,12 +41,11 @@ from chaosctl.analysis.facts.transactions.balances import (
     uses_database_server,
 )
 from chaosctl.analysis.findings.advice import too_few_operations
-from chaosctl.analysis.findings.damage import at_least_one
+from chaosctl.analysis.findings.damage import at_least_one, units_of
 from chaosctl.analysis.findings.result import (
     Anomaly,
     CheckResult,
     ComparedValue,
-    Damage,
     Evidence,
     Rank,
     passed,
@@ -237,5 +236,5 @@ def _find_committed_overdraft(recording: Recording) -> CheckResult | None:
 
 def _report_overdraft(account: str, balance: int, evidence: Evidence) -> CheckResult:
     finding = violated(f"{account} was overdrawn: its balance was {balance}.", evidence)
-    damage = Damage(-balance, f"unit of {unit_of(str(account))}", "overdrawn", is_lower_bound=True)
+    damage = units_of(unit_of(str(account)), -balance, "overdrawn", is_lower_bound=True)
     return finding.with_damage(damage).with_comparison("Balance", ComparedValue(str(account), "0 or more", balance))

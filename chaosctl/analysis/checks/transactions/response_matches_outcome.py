@@ -16,6 +16,7 @@ from collections.abc import Iterator
 from chaosctl.analysis.checks.check import Check, Timing
 from chaosctl.analysis.checks.evidence import (
     MAX_EXAMPLES,
+    client_evidence,
     client_name,
     event_evidence,
     operation_evidence,
@@ -44,6 +45,7 @@ from chaosctl.analysis.facts.transactions.balances import (
 )
 from chaosctl.analysis.facts.transactions.transactions import DistributedTransaction, settled_by_ns, transactions_of
 from chaosctl.analysis.findings.advice import not_applicable, too_few_operations
+from chaosctl.analysis.findings.damage import units_of
 from chaosctl.analysis.findings.result import (
     Anomaly,
     CheckResult,
@@ -233,7 +235,7 @@ def _find_too_many_commits(
 def _answer_evidence(calls: list[Call], transfer_text: str) -> Iterator[Evidence]:
     for call in calls[:MAX_EXAMPLES]:
         outcome = "acknowledged" if call.outcome == "ok" else "rejected"
-        yield operation_evidence(call.last, f"{client_name(call.last)}'s transfer of {transfer_text} was {outcome}")
+        yield client_evidence(call.last, f"{client_name(call.last)}'s transfer of {transfer_text} was {outcome}")
 
 
 def _branch_evidence(transactions: list[DistributedTransaction]) -> Iterator[Evidence]:
@@ -318,8 +320,7 @@ def _find_impossible_balance(audit: Audit, opening: dict[str, int], transfers: l
             finding = violated(why, audit_evidence(audit), *related[-MAX_EXAMPLES:])
             discrepancy = max(lowest[account] - balance, balance - highest[account])
             effect = f"too little on {account}" if balance < lowest[account] else f"too much on {account}"
-            unit = f"unit of {unit_of(account)}"
-            damage = Damage(discrepancy, unit, effect, is_lower_bound=lowest[account] != highest[account])
+            damage = units_of(unit_of(account), discrepancy, effect, is_lower_bound=lowest[account] != highest[account])
             row = ComparedValue(account, bound, balance, opening[account])
             return finding.with_damage(damage).with_comparison("Final balances", row)
     return None

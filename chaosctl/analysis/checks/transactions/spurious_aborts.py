@@ -13,7 +13,7 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from chaosctl.analysis.checks.check import Check, Timing
-from chaosctl.analysis.checks.evidence import client_name, count_text, operation_evidence
+from chaosctl.analysis.checks.evidence import client_evidence, client_name, count_text, operation_evidence
 from chaosctl.analysis.checks.needs import Reportable, Sent
 from chaosctl.analysis.checks.transactions.transfers import legs_text
 from chaosctl.analysis.facts.run.node_lifetimes import nodes_with_disk_loss
@@ -86,7 +86,7 @@ def _report_needless_refusal(call: Call) -> CheckResult:
     transfer_text = legs_text(legs_of(call))
     finding = violated(
         f"{call.node} rejected a transfer of {transfer_text}, but the accounts allowed it.",
-        operation_evidence(request, f"{client_name(request)} sent {request.node} a transfer of {transfer_text}"),
+        client_evidence(request, f"{client_name(request)} sent {request.node} a transfer of {transfer_text}"),
         operation_evidence(call.last, f"{call.node} rejected it"),
     )
     return at_least_one(finding, "valid request", "rejected")
