@@ -56,7 +56,7 @@ def _failed_checks(run: StoredRun) -> list[GateLine]:
     for anomaly in found_anomalies(run):
         if anomaly.damage:
             damage_by_check.setdefault(anomaly.check, anomaly.text)
-    lines = []
+    lines: list[GateLine] = []
     for name, check in failed_checks(run).items():
         damage = "unhandled exception" if check.has_exception else damage_by_check.get(name)
         lines.append(GateLine(Verdict.FAIL, name, damage or _finding(run, name, check, is_first=not lines)))
