@@ -28,7 +28,7 @@ from chaosctl.recording.calls import Call, calls_of
 from chaosctl.recording.files.verdict_document import Overdue
 from chaosctl.recording.recording import Recording
 from chaosctl.recording.semantics import DataType, Semantics
-from chaosctl.support.units import NS_PER_S
+from chaosctl.support.units import NS_PER_S, duration_words
 
 
 def as_declared(recording: Recording, semantics: Semantics) -> Recording:
@@ -89,7 +89,8 @@ def why_still_lagging(recording: Recording) -> CheckResult | None:
     if not (visibility.lag_ns and visibility.pending) or visibility.awaited:
         return why_still_deferred(recording)
     lag_s = visibility.lag_ns / NS_PER_S
-    return still_settling(recording, f"The final reads lack recent writes, but reads lagged by up to {lag_s:.3g} s.")
+    lag = duration_words(lag_s, digits=3)
+    return still_settling(recording, f"The final reads lack recent writes, but reads lagged by up to {lag}.")
 
 
 def why_still_deferred(recording: Recording, *verbs: str) -> CheckResult | None:

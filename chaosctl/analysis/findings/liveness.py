@@ -43,7 +43,7 @@ from chaosctl.recording.events import events_of
 from chaosctl.recording.files.verdict_document import Overdue
 from chaosctl.recording.recording import Recording
 from chaosctl.recording.spans import overlapping_spans
-from chaosctl.support.units import NS_PER_S
+from chaosctl.support.units import NS_PER_S, duration_words
 
 MIN_ELAPSED_SHARE = 0.75
 """A check fails if the system had at least this share of a time limit.
@@ -118,7 +118,8 @@ def decide_overdue(result: CheckResult, recording: Recording) -> CheckResult:
         if not limit.is_used_up_by(elapsed_ns):
             more_time_s = _longer_period(recording, checked_at_ns, shortfall_ns=limit.deadline_ns - checked_at_ns)
             elapsed_s = max(0, elapsed_ns) / NS_PER_S
-            reason = f"The system may need {limit.allowed_ns / NS_PER_S:.3g} s, but it had only {elapsed_s:.3g} s."
+            needed, elapsed = (duration_words(each, digits=3) for each in (limit.allowed_ns / NS_PER_S, elapsed_s))
+            reason = f"The system may need {needed}, but it had only {elapsed}."
             return replace(as_suspected(result, reason), more_time_s=more_time_s)
 
         undisturbed_ns = elapsed_ns - _lost_to_machine_ns(recording, limit, checked_at_ns)

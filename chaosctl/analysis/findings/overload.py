@@ -30,7 +30,7 @@ from chaosctl.recording.events import events_of
 from chaosctl.recording.recording import Recording
 from chaosctl.recording.records import NOT_SENT
 from chaosctl.support.text import plural
-from chaosctl.support.units import END_OF_TIME, NS_PER_MS, NS_PER_S, round_rate
+from chaosctl.support.units import END_OF_TIME, NS_PER_MS, NS_PER_S, duration_words, round_rate
 
 MIN_CALLS = 10
 """With fewer operations in the calm times, their shares show nothing."""
@@ -121,10 +121,11 @@ def describe_overloads(recording: Recording) -> Reason:
     worst = overloads[0]
     until = "until the load ended" if worst.is_lasting else f"to {worst.end_ns / NS_PER_S:.1f} s"
     queue = f"up to {worst.queue} {plural(worst.queue, 'message')} in its queue"
+    wait = duration_words(worst.wait_ns / NS_PER_S, digits=3)
     dropped = f", {worst.dropped} dropped" if worst.dropped else ""
     text = (
         f"{worst.node} was overloaded from {worst.start_ns / NS_PER_S:.1f} s {until}: "
-        f"{100 * worst.utilization:.0f} % busy, {queue}, waits of up to {worst.wait_ns / NS_PER_S:.3g} s{dropped}."
+        f"{100 * worst.utilization:.0f} % busy, {queue}, waits of up to {wait}{dropped}."
     )
     details = []
     if worst.utilization < MIN_UTILIZATION and worst.dropped:

@@ -34,7 +34,7 @@ from chaosctl.recording.events import events_of
 from chaosctl.recording.recording import Recording
 from chaosctl.recording.records import NO_REPLY_ERRORS, NOT_SENT
 from chaosctl.recording.spans import Span, intersect_spans, total_length_ns
-from chaosctl.support.units import NS_PER_S, to_ns
+from chaosctl.support.units import NS_PER_S, duration_words, to_ns
 
 
 def answers_with_errors(recording: Recording, nodes: Collection[str], wait: Span) -> bool:
@@ -60,7 +60,7 @@ def delay_by_machine(recording: Recording, wait: Span) -> Reason | None:
     waits_ns = _cpu_waits_ns(recording, half)
     for node, waited_ns in waits_ns.most_common(1):
         if waited_ns > harmless_ns:
-            symptom = f"{node} waited {waited_ns / NS_PER_S:.2g} s for a CPU"
+            symptom = f"{node} waited {duration_words(waited_ns / NS_PER_S, digits=2)} for a CPU"
             claim = f"The machine was busy: {symptom} in the last {(end_ns - start_ns) / NS_PER_S:.1f} s."
             return Reason(claim, advice="Stop other programs and repeat.")
     if time_lost_ns(recording, start_ns, end_ns) > harmless_ns:

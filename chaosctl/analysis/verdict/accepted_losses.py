@@ -62,11 +62,11 @@ def apply_accepted_losses(recording: Recording, checks: dict[str, CheckResult], 
         causes = list(_possible_causes(recording).values())
         allowed_stops = [[fault for fault in faults if _why_may_lose(fault, recording)] for faults in causes]
         if why := _why_accepted(recording, causes):
-            _waive(recording, judged, f"violated only on keys with lost writes, and {why}")
+            _waive(recording, judged, f"only keys with lost writes are affected, and {why}")
             if _is_within_limit(recording):
                 _keep_uncounted_resurrections(recording, checks, judged)
         elif all(allowed_stops):  # But another fault may have lost one of the writes.
-            _waive(recording, judged, "violated only on keys with lost writes")
+            _waive(recording, judged, "only keys with lost writes are affected")
             del judged.waived[DURABILITY]
             judged.checks[DURABILITY] = _in_doubt(checks[DURABILITY], allowed_stops[0][0], recording)
 
@@ -81,7 +81,7 @@ def apply_accepted_losses(recording: Recording, checks: dict[str, CheckResult], 
             if name != DURABILITY and (earlier_stop := _allowed_stop_before(result, recording)):
                 judged.checks[name] = _in_doubt(result, earlier_stop, recording)
     for name in judged.waived.keys() & must_fail:
-        judged.checks[name] = untested(f"It is waived: {judged.waived.pop(name)}.")
+        judged.checks[name] = untested(f"This check does not count: {judged.waived.pop(name)}.")
     return judged
 
 
@@ -103,7 +103,7 @@ def _has_failed(checks: dict[str, CheckResult], name: str) -> bool:
 def _why_accepted(recording: Recording, causes: list[tuple[FaultPeriod, ...]]) -> str:
     """Return a clause that quotes what accepts all lost writes, or "" if nothing does."""
     if _is_within_limit(recording):
-        return "a threshold allows that many"
+        return "a threshold allows that loss"
     if recording.info.contract.accepts_older_winners and _have_all_lost_to_older(recording):
         return "each lost against an older write by design"
     reasons = [_why_may_lose(fault, recording) for faults in causes for fault in faults]

@@ -26,7 +26,7 @@ from chaosctl.recording.files.measurements import MeasuredValue
 from chaosctl.recording.recording import Recording
 from chaosctl.recording.spans import length_outside_ns
 from chaosctl.support.text import bounds_in_hundredths
-from chaosctl.support.units import NS_PER_S, round_rate
+from chaosctl.support.units import NS_PER_S, duration_words, round_rate
 
 RATE_HEADROOM = 2
 """An advised rate is at least this many times what would decide a threshold on average, so it does in 9 runs of 10.
@@ -52,7 +52,8 @@ def explain_wide_bounds(threshold: Threshold, measured: MeasuredValue, recording
         why = f"A fault's command may have taken effect at any moment while it ran, so {lasted}."
         return WideBounds(why, Advice("Use a command that acts at once, and returns when it has."))
     if "precision_s" in measured.extra:
-        why = f"chaosctl polls for the leader, so it knows only that this took {low_s:.3g} to {high_s:.3g} s."
+        least, most = (duration_words(seconds, digits=3) for seconds in (low_s, high_s))
+        why = f"chaosctl polls for the leader, so it knows only that this took {least} to {most}."
         return WideBounds(why)
     if not measured.value and threshold.metric == "downtime":
         lasted = f"an outage of up to {at_most} s could have gone unnoticed"

@@ -59,17 +59,17 @@ def test_a_reason_gives_the_value_without_rounding_a_ratio_up(value, unit, keys,
 
 
 @pytest.mark.parametrize(
-    ("extra", "maximum", "start"),
+    ("extra", "maximum", "words"),
     [
         ({}, 1, ">= 2 s is above"),
-        ({}, 3, "At least 2 s: the run"),
-        ({"slow_errors": 1}, 3, "At least 2 s, but it may be more: 1 operation took longer"),
-        ({"timed_out": 2}, 3, "At least 2 s, but it may be more: 2 operations timed out"),
+        ({}, 3, "at least 2 s, but not"),
+        ({"slow_errors": 1}, 3, "at least 2 s: 1 operation took longer"),
+        ({"timed_out": 2}, 3, "at least 2 s: 2 operations timed out"),
     ],
 )
-def test_a_lower_bound_is_marked_and_only_timeouts_call_for_a_longer_timeout(extra, maximum, start):
+def test_a_lower_bound_is_marked_and_only_timeouts_call_for_a_longer_timeout(extra, maximum, words):
     why = judged(between(2, 2, at_least=True, **extra), max=maximum).why
-    assert why.startswith(start)
+    assert words in why
     assert ("set workload.timeout" in why) == ("timed_out" in extra)
 
 

@@ -88,7 +88,7 @@ class NoStuckMessages(Check):
             return violated(why, event_evidence(redelivery, f"redelivered {redelivery.message}"), **counts)
 
         if event := _find_ignored_dead_letter(recording):
-            why = f"An operator made {event.node} redeliver its dead letters, but it did not deliver {event.message}."
+            why = f"An operator made {event.node} retry failed deliveries, but it did not deliver {event.message}."
             return _report_stuck_message(recording, event, why, f"dead-lettered {event.message}", counts)
 
         if undelivered:
@@ -99,7 +99,9 @@ class NoStuckMessages(Check):
 
         if late_count := sum(isinstance(event, MessageStored) for event in states):
             return still_in_flight(recording, late_count, "message")
-        why = "At the end, only dead letters were left." if dead_letter_count else "At the end, no message was left."
+        why = "At the end, no message was left."
+        if dead_letter_count:
+            why = "At the end, the only messages left were those on which the broker had given up."
         if events_of(recording, Redelivered):
             return untested_unless_stated(recording, passed(why, **counts), "max_deliveries")
         return passed(why, **counts)
