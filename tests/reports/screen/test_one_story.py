@@ -5,9 +5,10 @@ import re
 import pytest
 from msgspec.structs import replace
 
-from chaosctl.analysis.checks import load_check
+from chaosctl.analysis.checks import CLASSES, CLASSES_BY_DATA_TYPE, load_check
 from chaosctl.reports.details.anomalies import failed_checks, found_anomalies
 from chaosctl.reports.screen.of_run import screen_of
+from chaosctl.support import registry
 from tests.analysis.metrics.run_builder import MS, RunBuilder
 
 SERVICE = {"pattern": "", "end_ms": 5000, "leader_event": None, "subject_kind": "service"}
@@ -95,6 +96,15 @@ def test_writes_that_their_node_still_has_are_told_from_those_that_are_gone(judg
 
     assert damage.amount == 2
     assert (damage.effect == "lost") == is_gone
+
+
+def test_the_row_of_every_built_in_check_says_what_its_failure_means():
+    """The words are the check's own, and not those of a base class, and they fit beside its name."""
+    for classes in (CLASSES, *CLASSES_BY_DATA_TYPE.values()):
+        for name, reference in classes.items():
+            violation = vars(registry.load(reference)).get("violation", "")
+            assert len(violation.split()) >= 3, name
+            assert len(f"✗ {name}  {violation}") <= 80, name
 
 
 @pytest.mark.parametrize("count", [1, 3, 4])

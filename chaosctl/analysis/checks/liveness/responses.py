@@ -32,6 +32,7 @@ class WellFormedResponses(Check):
     Requests around the time of a fault are exempt, because the node may be waiting for a peer.
     """
 
+    violation = "a response was malformed or missing"
     anomaly = Anomaly("ignored request", is_outage=True)
     timing = Timing.END_OF_RUN  # An open request may still get its answer.
     needs = (Sent(),)
@@ -60,6 +61,7 @@ class FsyncBeforeAck(Check):
     crash.
     """
 
+    violation = "a node responded before its fsync"
     timing = Timing.NO_ORDER
     needs = (Sent(), Reportable("answered_early"))
 
