@@ -4,6 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from chaosctl.analysis.findings.damage import units_of
 from chaosctl import Damage
 from chaosctl.node.challenge import Played
 from chaosctl.patterns.client_cards import sum_of_accounts
@@ -12,9 +13,9 @@ from chaosctl.patterns.client_cards import sum_of_accounts
 @pytest.mark.parametrize(
     ("held", "damage", "line"),
     [
-        (203, Damage(3, "unit of money", "created"), "hold 203 of 200: 3 units of money created."),
-        (210, Damage(3, "unit of money", "created"), "210 of 200, and will end with 203: 3 units of money created."),
-        (180, Damage(5, "unit of money", "lost"), "180 of 200, and will end with 195: 5 units of money lost."),
+        (203, units_of("money", 3, "created"), "hold 203 of 200: 3 units of money created."),
+        (210, units_of("money", 3, "created"), "210 of 200, and will end with 203: 3 units of money created."),
+        (180, units_of("money", 5, "lost"), "180 of 200, and will end with 195: 5 units of money lost."),
         (190, Damage(1, "acknowledged message", "lost"), "190 in the accounts + 10 in flight = 200."),
     ],
 )

@@ -50,7 +50,7 @@ def test_an_advised_grace_period_holds_a_whole_recovery():
     assert decided(RecordingBuilder(recovery=9), since=9900, needs=1000).more_time_s == {"grace": 9}
 
 
-@pytest.mark.parametrize(("since", "had"), [(9500, "0.5 s"), (10_500, "0 s")])
+@pytest.mark.parametrize(("since", "had"), [(9500, "500 ms"), (10_500, "0 s")])
 def test_the_reason_compares_the_time_needed_with_the_time_given(since, had):
     assert f"may need 2 s, but it had only {had}." in decided(RecordingBuilder(), since).why
 
@@ -74,7 +74,7 @@ def test_a_stalled_task_outlasts_its_fault(stall_ms, verdict):
         ("@end+1 !db server_killed server=db; !db server_started server=db", None),
         ("!db server_killed server=db; @end !db server_started server=db", "only 0 s"),
         (cpu_used(0, 8500), None),
-        (cpu_used(0, 9750), "only 0.25 s"),
+        (cpu_used(0, 9750), "only 250 ms"),
         (cpu_used(0, 9751), "still saturated"),
         (cpu_used(10_000, 11_000), "only 0 s"),
         (cpu_used(10_001, 11_000), None),
