@@ -4,8 +4,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from chaosctl.analysis.findings.damage import units_of
 from chaosctl import Damage
+from chaosctl.analysis.findings.damage import units_of
 from chaosctl.node.challenge import Played
 from chaosctl.patterns.client_cards import sum_of_accounts
 
