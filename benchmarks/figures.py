@@ -73,10 +73,11 @@ def read_figures(file: Path) -> list[Figure]:
 
 def write_figures(file: Path, figures: Iterable[Figure]) -> None:
     """Write the figures in the order of their scripts."""
+    ordered = sorted(figures, key=lambda figure: SCRIPTS.index(figure.script))
     with file.open("w", encoding="utf-8", newline="") as stream:
         writer = csv.writer(stream, lineterminator="\n")
         writer.writerow(Figure._fields)
-        writer.writerows(sorted(figures, key=lambda figure: SCRIPTS.index(figure.script)))
+        writer.writerows(ordered)
 
 
 def figure_of(script: str, row: Row, setup: Setup) -> Figure:
