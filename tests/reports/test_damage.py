@@ -4,7 +4,6 @@ import pytest
 
 from chaosctl.reports.details.anomalies import found_anomalies
 from chaosctl.reports.details.incidents import data_comparison
-from chaosctl.reports.screen.gate import MAX_DAMAGE_LINES
 from chaosctl.reports.screen.of_run import screen_of
 from tests.conftest import expected_failures
 from tests.reports.recount import Recount
@@ -53,7 +52,7 @@ def test_each_stated_amount_is_what_a_recount_gives(shipped, name):
     stated = {str(anomaly.damage.amount) for anomaly in anomalies}
     checks = {anomaly.check for anomaly in anomalies}
     lines = [line.value for line in screen.gate if line.name in checks]
-    for text in [screen.answer, *lines[:MAX_DAMAGE_LINES]]:  # Further checks are only named.
+    for text in [screen.answer, *lines]:
         assert stated & set(text.replace(",", "").split()), text
 
     if "conservation" in shipped.verdict.violated:
