@@ -14,6 +14,7 @@ messages. From those rows we compute the *picture* that the page in the browser 
     preparation.py  turns the original experiment into the file of a game, which game_file.py plans and saves
     picture.py      what a run looks like at one time; events.py keeps what it needs of the events so far
     data.py         snapshots of each simulated node, with its variables (items.py) and timeouts (timeouts.py)
+    changes.py      which values have just changed, and what they have overwritten
     remedies.py     the same moves with a *remedy*: another design, which may prevent the failure
     results.py      the verdict so far, what clients were told, and the results without and with a remedy
     rationing.py    how often a frame sums up the whole run again
@@ -22,4 +23,7 @@ messages. From those rows we compute the *picture* that the page in the browser 
     undo.py         what the game was before each change of its moves
     live.py         sends each move to a run on real processes, which is `driver.py` in a child process
     server.py       serves the page to one player, and ends an abandoned game
+
+A picture depends only on the rows and on its time. Neither the server nor the page may remember anything from earlier
+pictures that changes a later one, because the player can reach a moment in many ways.
 """

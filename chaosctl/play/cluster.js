@@ -56,7 +56,7 @@ function buildCard(name, number) {
 function buildLink(from, to) {
   const link = add($("links"), "g", { class: "link", "data-from": from, "data-to": to });
   for (const kind of ["grip", ""]) add(link, "line", { class: kind });
-  link.onclick = () => move("cut", [from, to]);
+  link.onclick = () => canMove() && move("cut", [from, to]);
 }
 
 // Lets Enter and Space act on a shape, as they do on a button.
@@ -127,7 +127,8 @@ function drawNodes() {
   for (const link of $("links").children) link.toggleAttribute("hidden", !(present.has(link.dataset.from) && present.has(link.dataset.to)));
   for (const { name, roles, status, is_leader, doubt } of picture.nodes) {
     const { node, card } = places.get(name);
-    const ofMoves = frame.faults.filter(([, , , nodes]) => nodes.includes(name)).map(([, , state]) => state);
+    // Whether a node is down or paused comes from the picture alone, so that it agrees with the messages.
+    const ofMoves = ["slow", "armed"].filter((each) => frame.faults.some(([, , state, nodes]) => state === each && nodes.includes(name)));
     const states = new Set([is_leader && "leader", doubt && "in-doubt", status !== "running" && status, ...ofMoves].filter(Boolean));
     const words = [...states].map((state) => ({ "in-doubt": `in doubt for ${doubt}`, armed: "will crash" })[state] ?? state).join(", ");
     set(node, { class: ["node", ...states].join(" "), "aria-pressed": chosen.has(name), "aria-label": `${name} ${words}`.trim() });

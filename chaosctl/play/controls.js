@@ -3,16 +3,20 @@
 
 const chosen = new Set();
 const movesUnderWay = new Set();
-let typedKey = "", refusal = "", messageOpener = null, lastPost = Promise.resolve();
+let typedKey = "", refusal = "", messageOpener = null, lastPost = Promise.resolve(), postsInFlight = 0, isSliding = false, slidUntilMs = 0;
+
+const valueInputs = () => [...$("value").querySelectorAll("input")];
 
 // Sends a request after the earlier ones, so that quick keys act in their order. Returns whether it was accepted.
 function post(name, body = {}) {
+  postsInFlight++;
   lastPost = lastPost.then(async () => {
     try {
       refusal = (await (await fetch(name, { method: "POST", body: JSON.stringify(body) })).json()).refused;
     } catch {
       refusal = "chaosctl has not accepted that.";
     }
+    postsInFlight--;
     showNotice();
     return !refusal;
   });
@@ -58,7 +62,7 @@ function drawValue() {
     span.dataset.name = name;
     for (const label of labels) add(add(span, "label", {}, label), "input", { "aria-label": label || "value" });
   });
-  const inputs = [...$("value").querySelectorAll("input")];
+  const inputs = valueInputs();
   const isEdited = inputs.some((each) => each.value !== each.defaultValue);
   if (isEdited || (frame.has_load && inputs.includes(document.activeElement))) return;
   parts.forEach(([, value], number) => {
@@ -67,17 +71,34 @@ function drawValue() {
   });
 }
 
+// Returns a typed text as JSON, or else as it is. A number that JavaScript would round stays a text too.
+function parsed(text) {
+  try {
+    const value = JSON.parse(text);
+    return Math.abs(value) > Number.MAX_SAFE_INTEGER ? text : value;
+  } catch {
+    return text;
+  }
+}
+
 function typedValue() {
   const example = frame.examples[$("operations").value];
-  const values = [...$("value").querySelectorAll("input")].map(({ value }) => {
-    try {
-      return JSON.parse(value);
-    } catch {
-      return value;
-    }
-  });
+  const values = valueInputs().map(({ value }) => parsed(value));
   if (Array.isArray(example)) return values;
   return example && typeof example === "object" ? Object.fromEntries(Object.keys(example).map((key, at) => [key, values[at]])) : values[0];
+}
+
+// Goes to the slider's time. A drag passes many times, and only the latest is sent, so that the picture keeps up.
+async function followSlider() {
+  if (isSliding) return;
+  isSliding = true;
+  let sent;
+  while (sent !== $("moment").value) {
+    sent = $("moment").value;
+    await post("time", { action: "stop", value: Number(sent) });
+  }
+  isSliding = false;
+  slidUntilMs = performance.now();
 }
 
 function showMessage({ id, from, to, type, content, isLost, arrivedNs }) {
@@ -86,7 +107,7 @@ function showMessage({ id, from, to, type, content, isLost, arrivedNs }) {
   $("message").hidden = false;
   $("message-title").textContent = `${type}, from ${from || "a client"} to ${to || "a client"}${isLost ? ": dropped" : ""}`;
   $("content").textContent = content.replaceAll(',"', ', "');
-  $("drop").hidden = isLost || !canIntervene;
+  $("drop").hidden = isLost || !canIntervene || !canMove();
   $("drop").onclick = () => move("drop", [], "", id);
   if (!$("message").contains(document.activeElement)) messageOpener = document.activeElement;
   $("keep").focus({ preventScroll: true });
@@ -104,7 +125,7 @@ function showHint(isWanted) {
 }
 
 function choose(name) {
-  if (frame.is_over) return;
+  if (!canMove()) return;
   if (!chosen.delete(name)) chosen.add(name);
   refusal = "";
   showNotice();
@@ -143,7 +164,7 @@ function listen() {
   }
   for (const action of ["pause", "back", "step", "undo", "reset"]) $(action).onclick = () => post("time", { action });
   $("send").onclick = send;
-  $("moment").oninput = () => post("time", { action: "stop", value: Number($("moment").value) });
+  $("moment").oninput = followSlider;
   $("load").onclick = () => (frame.has_load ? move("load-off") : post("time", { action: "load-on" }));
   $("ask").onclick = () => {
     showHint(true);

@@ -5,34 +5,12 @@
 const HIGHLIGHT_S = 1.5; // Of the player's time, so a change stays marked while time stands still.
 const LOG_COLUMNS = 4;
 
-// For the game and for a remedy, the values that the page has shown in each cell, oldest first.
-const pasts = { game: new Map(), remedy: new Map() };
-const shownPast = () => (frame.comparison?.shows_remedy ? pasts.remedy : pasts.game);
-const cellId = (node, item, key) => JSON.stringify([node, item.name, key]);
-let pastRemedy;
-
-// Gives each cell its classes, and the text that it has overwritten.
+// Gives each cell its classes.
 function markCells() {
-  if (pastRemedy !== frame.comparison?.remedy) pasts.remedy.clear();
-  pastRemedy = frame.comparison?.remedy;
-  const past = shownPast(), isFirst = !past.size;
-  for (const values of past.values()) {
-    while (values.at(-1)?.sinceNs > frame.now_ns) values.pop(); // The player has gone back in time.
-  }
-  past.set("", []); // Even a picture without cells counts as the first.
-  for (const node of picture.nodes) {
-    for (const item of node.items) {
-      for (const cell of item.cells) {
-        const id = cellId(node.name, item, cell.key), values = past.get(id) ?? [], { text, term } = cell;
-        if (values.at(-1)?.text !== text || values.at(-1).term !== term) values.push({ text, term, sinceNs: frame.now_ns, isFirst });
-        past.set(id, values);
-        const now = values.at(-1), changed = !now.isFirst && frame.now_ns - now.sinceNs < HIGHLIGHT_S * 1e9 * frame.pace;
-        const marks = { changed, unsynced: cell.is_unsynced, locked: cell.is_locked, committed: cell.is_committed };
-        cell.classes = ["cell", ...Object.keys(marks).filter((mark) => marks[mark]).map((mark) => `is-${mark}`)].join(" ");
-        // A single value, such as a term or a count, is the state of the protocol and no stored data.
-        if (item.shape !== "value") cell.overwritten = values.findLast((value) => value.text !== text)?.text;
-      }
-    }
+  for (const cell of picture.nodes.flatMap((node) => node.items).flatMap((item) => item.cells)) {
+    const changed = frame.now_ns - (cell.changed_ns ?? -Infinity) < HIGHLIGHT_S * 1e9 * frame.pace;
+    const marks = { changed, unsynced: cell.is_unsynced, locked: cell.is_locked, committed: cell.is_committed };
+    cell.classes = ["cell", ...Object.keys(marks).filter((mark) => marks[mark]).map((mark) => `is-${mark}`)].join(" ");
   }
 }
 
@@ -95,8 +73,7 @@ function drawLog(parent, name, logs) {
     for (const index of indexes) {
       const cell = item.cells.find((each) => each.key === index);
       const box = add(row, "td", cell && { class: `${cell.classes} colour-${(cell.term ?? 0) % COLOURS}`, title: cell.text });
-      const truncated = index > item.count ? shownPast().get(cellId(node, item, index))?.at(-1)?.text : "";
-      const overwritten = cell ? cell.overwritten : truncated;
+      const overwritten = (cell ?? item.truncated.find((each) => each.key === index))?.overwritten;
       if (overwritten) add(box, "s", {}, overwritten);
       if (cell) add(box, "span", {}, cell.text);
       if (cell?.term) add(box, "span", { class: "term" }, cell.note);

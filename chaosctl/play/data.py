@@ -7,7 +7,8 @@ A role lists what to draw in `Role.variables`. Whenever that changes, its node g
         Cell       its row "a0", with the text "95"
 
 The nodes emit no events for this, because the recording of a game would then differ from a run of its saved file.
-Instead, a `NodeObserver` looks into its node after each step. It skips the steps before the time that the page shows.
+Instead, a `NodeObserver` looks into its node after each step. It skips the steps that are too long before the time
+that the page shows to leave a mark there (changes.py).
 """
 
 from bisect import bisect_right
@@ -21,6 +22,7 @@ from chaosctl.node.node import Node
 from chaosctl.node.shapes import Countdown, StoredShape
 from chaosctl.node.stepper import Timer
 from chaosctl.node.wire import value_decoder
+from chaosctl.play.changes import with_marks
 from chaosctl.play.items import MAX_CHARS, Item, StoredItems, plain_item
 from chaosctl.play.timeouts import RunningTimeout, TimeoutTracker
 from chaosctl.runner.plan import Plan
@@ -96,6 +98,7 @@ class NodeObserver:
         self._node = node
         self._host = host
         self._has_failed = False
+        self._last_read: tuple[list[Item], list[RunningTimeout]] | None = None
         self._stored_items = StoredItems()
         self._timeouts = TimeoutTracker(node, host)
 
@@ -113,9 +116,19 @@ class NodeObserver:
             items = [plain_item("cannot be shown", str(bug), max_chars=200)]
             timeouts = []
             self._has_failed = True
-        last = self._snapshots[-1] if self._snapshots else None
-        if last is None or last.items != items or last.timeouts != timeouts:
-            self._snapshots.append(NodeSnapshot(self._host.now_ns(), items, timeouts))
+        if (items, timeouts) != self._last_read:
+            self._snapshots.append(NodeSnapshot(self._host.now_ns(), self._marked(items), timeouts))
+            self._last_read = items, timeouts
+
+    def _marked(self, items: list[Item]) -> list[Item]:
+        """Return the items with what has changed since the last snapshot, which may be from before a restart."""
+        if not self._snapshots:
+            return items
+        marked = self._snapshots[-1].items
+        if self._last_read and self._last_read[0] == items:
+            return marked
+        before = {(item.name, item.shape): item for item in marked}
+        return [with_marks(item, before.get((item.name, item.shape)), self._host.now_ns()) for item in items]
 
     def _read(self) -> tuple[list[Item], list[RunningTimeout]]:
         """Return the variables of all roles as items, and the running timeouts.

@@ -28,5 +28,6 @@ function drawRemedies() {
   $("cure").hidden = $("replay").hidden = !frame.comparison;
   $("moves").hidden = $("notice").hidden = Boolean(frame.comparison);
   redraw("comparison", frame.comparison, drawComparison);
-  if (!$("moment").matches(":active")) $("moment").value = frame.now_ns / 1e9;
+  // A frame from before the player has moved the slider would pull it back.
+  if (!isSliding && frameAskedMs > slidUntilMs && !$("moment").matches(":active")) $("moment").value = frame.now_ns / 1e9;
 }

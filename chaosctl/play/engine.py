@@ -14,7 +14,7 @@ import msgspec
 from chaosctl.node.challenge import TablesByName
 from chaosctl.play.data import NodeSnapshot
 from chaosctl.play.game import Game
-from chaosctl.play.moves import MoveRefused, PlayerCommand
+from chaosctl.play.moves import MoveRefused, PlayerCommand, PlayerFault
 from chaosctl.play.undo import UndoHistory
 from chaosctl.recording.files.recorder import Rows
 from chaosctl.recording.files.verdict_document import Damage
@@ -24,6 +24,10 @@ from chaosctl.support.units import NS_PER_S
 
 MAX_STARTUP_NS = 3 * NS_PER_S
 """After this time, a player may break even a system that has served nobody yet."""
+
+
+class NotSimulatedYet(Exception):
+    """A step needs rows that the simulation has not recorded yet. Nothing has changed, so the caller can try again."""
 
 
 class PlaybackControl(msgspec.Struct, forbid_unknown_fields=True):
@@ -75,7 +79,7 @@ class RemedyComparison(msgspec.Struct):
     end_ns: int
     """Between these times, the player can watch either side."""
     left_at_ns: int
-    """The time at which the game goes on afterwards."""
+    """The time at which the game goes on afterwards. Neither side has the moves after it."""
     shows_remedy: bool = True
 
 
@@ -109,6 +113,8 @@ class Engine:
         """The labels of the remedies with which the moves so far can be played again."""
         self.undo_history = UndoHistory(game)
         self.is_over = False
+        self.why_over = ""
+        """A sentence if the game has ended by itself, and not at the player's wish."""
         self.watched_s = time.monotonic()
         """When the page last asked for a picture."""
 
@@ -142,6 +148,10 @@ class Engine:
         """How many moves the player has gone back before. A new move replaces them, and a saved game lacks them."""
         return 0
 
+    def faults(self) -> tuple[list[PlayerFault], list[PlayerFault]]:
+        """Return the faults of the shown run that are active now, and those that are armed."""
+        return self.game.faults_at(self.moves_until_ns, self.rows.faults)
+
     def view(self) -> ShownRun:
         return ShownRun(self.game.plan, self.game.info, self.rows, {}, self.forecast)
 
@@ -153,22 +163,27 @@ class Engine:
         """Save the game, heal its faults, and return the folder of the judged run. Raises ChaosctlError."""
         raise NotImplementedError
 
-    def end(self) -> None:
+    def end(self, why: str = "") -> None:
         """Make `play` return. A signal handler may call this, so it takes no lock."""
+        if not self.is_over:
+            self.why_over = why
         self.is_over = True
 
     def advance(self) -> None:
         """Let time pass, because the page wants the next picture."""
         self.watched_s = time.monotonic()
         if self.now_ns >= self.max_length_ns:
-            self.end()
+            self.end_at_max_length()
+
+    def end_at_max_length(self) -> None:
+        self.end(f"The game has ended by itself, because a game lasts at most {self.max_length_ns // NS_PER_S} s.")
 
     def move(self, command: PlayerCommand) -> None:
         """Make a move now. Raises MoveRefused."""
         raise NotImplementedError
 
     def control(self, control: PlaybackControl) -> None:
-        """Change how time passes. Raises MoveRefused."""
+        """Change how time passes. Raises MoveRefused or NotSimulatedYet."""
         raise NotImplementedError
 
     def require_start(self) -> None:

@@ -1,4 +1,4 @@
-"""What the events of a run have told so far: lines for the timeline, values of the nodes, and who is in doubt.
+"""What the events of a run add up to so far: lines for the timeline, values of the nodes, and who is in doubt.
 
 The page asks for one picture after another. So each class here takes every event once, with `follow`, and keeps what
 the next picture needs.
@@ -37,10 +37,18 @@ SAME_MOMENT_NS = 2 * NS_PER_MS
 MAX_LINES = 60
 
 
-class FollowedEvents:
-    """What the events up to some time have told. That time can only go forward."""
+class FirstMoves(NamedTuple):
+    """When the first fault began, and when the player first sent an operation. Each is None until that has happened."""
 
-    def __init__(self, plan: Plan, info: RunInfo) -> None:
+    fault_ns: int | None = None
+    send_ns: int | None = None
+
+
+class FollowedEvents:
+    """What the events up to some time add up to. That time can only go forward."""
+
+    def __init__(self, plan: Plan, info: RunInfo, first_moves: FirstMoves) -> None:
+        self._first_moves = first_moves
         self.timeline = TimelineEvents(plan, info)
         self.cells = ReportedCells(info)
         self.doubts = DoubtTracker(plan, info)
@@ -50,26 +58,27 @@ class FollowedEvents:
         self._now_ns = 0
         self._names_before_faults: set[str] = set()
 
-    def can_advance(self, rows: Rows, now_ns: int) -> bool:
+    def can_advance(self, rows: Rows, now_ns: int, first_moves: FirstMoves) -> bool:
         """Return False if the player has rewound, or if a new simulation has changed the past, which is rare."""
         count = self._followed_count
         has_same_past = rows.events is self._events or rows.events[:count] == self._events[:count]
-        return has_same_past and now_ns >= self._now_ns
+        return has_same_past and now_ns >= self._now_ns and first_moves == self._first_moves
 
-    def advance(self, rows: Rows, now_ns: int, first_player_send_ns: int | None) -> None:
+    def advance(self, rows: Rows, now_ns: int) -> None:
         """Follow the events up to `now_ns`.
 
         An event is *of interest* if the player may have caused it: no event of its name came before the first fault, or
         the player has already sent an operation.
         """
         end = bisect_right(rows.events, now_ns, key=attrgetter("time"))
+        first_fault_ns, first_send_ns = self._first_moves
         for row in rows.events[self._followed_count : end]:
-            if not rows.faults or row.time < rows.faults[0].time:
+            if first_fault_ns is None or row.time < first_fault_ns:
                 self._names_before_faults.add(row.event)
             if row.node not in self._nodes:
                 continue
             is_unusual = row.event not in self._names_before_faults
-            follows_player = first_player_send_ns is not None and row.time >= first_player_send_ns
+            follows_player = first_send_ns is not None and row.time >= first_send_ns
             self.cells.follow(row)
             self.timeline.follow(row, is_of_interest=is_unusual or follows_player)
             self.doubts.follow(row)
@@ -166,12 +175,9 @@ class ReportedCells:
             if change.value and change.transaction:
                 self._shown_transaction[row.node] = change.transaction
 
-    def show_transaction(self, node: str, gid: str) -> None:
-        """Show the cells of this transaction, until the node works on another one."""
-        self._shown_transaction[node] = transaction_of(gid)
-
-    def items_of(self, node: str) -> list[Item]:
-        transaction = self._shown_transaction.get(node)
+    def items_of(self, node: str, doubt: "LongDoubt | None") -> list[Item]:
+        """Return the node's cells, with the transaction about which it is in doubt, or else with its latest one."""
+        transaction = transaction_of(doubt.gid) if doubt else self._shown_transaction.get(node)
         cells = dict(self._texts[node, ""])
         if transaction:
             for name, text in self._texts[node, transaction].items():

@@ -20,6 +20,9 @@ from chaosctl.support.text import safe_name
 SLOW_S = 0.1
 """The delay that the move "slow" adds to each message. On a slow network, it grows with the timeouts."""
 
+DROP_LEAD_NS = 1
+"""A fault that drops a message in flight starts this long before it was sent, so that nothing earlier changes."""
+
 BLOCKING_STATES: dict[str, tuple[str, ...]] = {
     "crash": ("down",),
     "arm": ("down",),
@@ -146,8 +149,8 @@ class FaultMenu:
 def fault_to_drop(message_id: Any, now_ns: int, messages: Sequence[MessageRow]) -> PlayerFault:
     """Return a fault that drops a message which is under way.
 
-    The fault starts 1 ns before the message was sent, so that nothing earlier changes. It selects the message by type,
-    sender and receiver, and by its position among the like messages that were sent at the same instant.
+    The fault selects the message by type, sender and receiver, and by its position among the like messages that were
+    sent at the same instant.
     """
     rows = [row for row in messages if row.id == message_id and row.time <= now_ns]
     # A second row means that the message has arrived, or is lost. And no fault can start before time 0.
@@ -160,7 +163,7 @@ def fault_to_drop(message_id: Any, now_ns: int, messages: Sequence[MessageRow]) 
         if (row.time, row.status, row.src, row.dest, row.type) == (sent.time, "sent", sent.src, sent.dest, sent.type)
     ]
     match = {"message": sent.type, "from": sent.src, "to": sent.dest, "nth": alike.index(sent.id) + 1}
-    table = {"kind": "loss", "match": match, "at": f"{sent.time - 1}ns"}
+    table = {"kind": "loss", "match": match, "at": f"{sent.time - DROP_LEAD_NS}ns"}
     return PlayerFault(f"drop-{safe_name(sent.type)}", "", table, is_instant=True)
 
 

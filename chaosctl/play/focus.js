@@ -28,6 +28,6 @@ function keepFocus() {
 // The next press of the space bar should stop time, and not repeat the move that was just clicked.
 function focusTimeAfterClick(event) {
   const isByPointer = event.detail > 0;
-  const wouldRepeat = event.target.closest("#moves button, #faults button, #playback button, #simulation button, [data-node]");
+  const wouldRepeat = event.target.closest("#moves :is(button, [type=checkbox]), :is(#faults, #playback, #simulation, #remedies) button, [data-node]");
   if (isByPointer && wouldRepeat && isShown($("pause"))) $("pause").focus({ preventScroll: true });
 }

@@ -33,6 +33,11 @@ class Cell(msgspec.Struct, frozen=True, omit_defaults=True):
     is_locked: bool = False
     note: str = ""
     """A detail of a row, or the name of an entry's term."""
+    changed_ns: int | None = None
+    """When it got its text or its term, if that was recently. changes.py sets this and the next two fields."""
+    overwritten: str = ""
+    """The text that it had until `overwritten_ns`."""
+    overwritten_ns: int = 0
 
 
 class Item(msgspec.Struct, frozen=True):
@@ -44,6 +49,8 @@ class Item(msgspec.Struct, frozen=True):
     count: int = 0
     all_rows: dict[str, str] = {}
     """The text of each row of a table, by its key."""
+    truncated: list[Cell] = []
+    """An empty cell for each entry that a log has lost at its end, with that entry as `overwritten`."""
 
 
 def plain_item(name: str, value: Any, max_chars: int = MAX_CHARS) -> Item:

@@ -7,8 +7,9 @@ function pressKey(event) {
   if (event.ctrlKey || event.metaKey || event.altKey || !frame || frame.is_over || $("question").open) return;
   const action = actionOfKey(event);
   const isStepping = [$("step"), $("back")].some((button) => button === event.target || button.dataset.key === event.key);
-  if (event.repeat && !isStepping) {
-    // A key that is held down must not make its move again.
+  const isBusy = postsInFlight > 0 || Boolean(frame.waits_for);
+  if (event.repeat && (isBusy || !isStepping)) {
+    // A key that is held down must not make its move again, or queue steps that go on after its release.
     if (action || event.key === "Enter") event.preventDefault();
   } else if (action) {
     event.preventDefault();
@@ -20,9 +21,15 @@ function pressKey(event) {
 function actionOfKey({ key, target }) {
   if (key === "Escape") return closeTopmost;
   if (key === "Enter" && target.closest("#value")) return send;
-  if (target.closest("select, #value")) return null;
+  if (target.closest("#value")) return null;
   if (key === "Enter" && target.matches("[type=checkbox]")) return () => target.click();
   if ([" ", "Enter"].includes(key) && target.closest("button, summary, [type=checkbox]")) return null;
+  // A list would jump to the option that starts with a character, so that `r` could choose "real time".
+  const isTypedInList = key.length === 1 && target.matches("select");
+  return shortcutOf(key) ?? (isTypedInList ? () => {} : null);
+}
+
+function shortcutOf(key) {
   const node = /^[1-9]$/.test(key) && setup.nodes[key - 1];
   if (node && isShown($("moves"))) return () => choose(node);
   const button = [...document.querySelectorAll("[data-key]")].find((each) => each.dataset.key === key);

@@ -88,7 +88,10 @@ class Live(Engine):
 
     def play(self) -> None:
         next_check_s = 0.0
-        while not self.is_over and self._child.poll() is None and self._run_time_ns() < self.max_length_ns:
+        while not self.is_over and self._child.poll() is None:
+            if self._run_time_ns() >= self.max_length_ns:
+                self.end_at_max_length()
+                return
             start_s = time.monotonic()
             if self._begun and start_s >= next_check_s:
                 self._look_for_damage()

@@ -13,8 +13,9 @@ const COLOURS = 4; // Of terms: see report.css.
 const $ = (id) => document.getElementById(id);
 const seconds = (ns) => `${(ns / 1e9).toFixed(3)} s`;
 const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
+const canMove = () => !frame.is_over && !frame.comparison;
 const drawn = new Map();
-let setup, frame, picture, frameAtMs = 0, isMet = false;
+let setup, frame, picture, frameAskedMs = 0, frameAtMs = 0, isMet = false;
 
 function set(element, attributes) {
   for (const [name, value] of Object.entries(attributes)) element.setAttribute(name, value);
@@ -42,7 +43,7 @@ function draw() {
   if (document.activeElement !== $("speed")) $("speed").value = frame.speed;
   if (frame.is_over) drawEnd();
   redraw("forecast", [frame.forecast, frame.has_moves, frame.faults.length], drawForecast);
-  redraw("faults", [frame.faults, frame.is_over], drawFaults);
+  redraw("faults", [frame.faults, canMove()], drawFaults);
   $("summary").title = $("summary").textContent = (frame.comparison?.shows_remedy ? [] : [setup.summary, setup.system, frame.conditions]).filter(Boolean).join(" · ");
   if (frame.card && !frame.comparison?.shows_remedy) [, , isMet] = frame.card;
   const isCure = Boolean(frame.comparison?.shows_remedy);
@@ -66,14 +67,15 @@ function draw() {
 
 function drawFaults(list) {
   for (const [name, words] of frame.faults) {
-    if (frame.is_over) add(list, "span", {}, words);
-    else add(list, "button", { title: "Heal this fault" }, `${words} ✕`).onclick = () => move("end", [], name);
+    if (canMove()) add(list, "button", { title: "Heal this fault" }, `${words} ✕`).onclick = () => move("end", [], name);
+    else add(list, "span", {}, words);
   }
 }
 
 // Waits for the next frame, for as long as it takes.
 async function fetchFrame() {
   const before = frame;
+  frameAskedMs = performance.now();
   while (frame === before) {
     try {
       frame = await (await fetch("frame")).json();
@@ -83,7 +85,6 @@ async function fetchFrame() {
     }
   }
   frameAtMs = performance.now();
-  followChanges(before);
 }
 
 async function main() {

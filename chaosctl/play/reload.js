@@ -11,9 +11,7 @@ function storeView() {
     showsHint: !$("hint").hidden,
     chosen: [...chosen],
     typedKey,
-    isMet,
-    pastRemedy,
-    pasts: Object.entries(pasts).map(([side, past]) => [side, [...past]]),
+    typed: valueInputs().map(({ value, defaultValue }) => (value === defaultValue ? null : value)),
   };
   unlessForbidden(() => sessionStorage.setItem(location.pathname, JSON.stringify(view)));
 }
@@ -27,8 +25,11 @@ async function restoreView() {
   STORED_LISTS.forEach((id, number) => ($(id).value = view.lists[number]));
   showHint(view.showsHint);
   for (const name of view.chosen) chosen.add(name);
-  ({ typedKey, isMet, pastRemedy } = view);
-  for (const [side, cells] of view.pasts) pasts[side] = new Map(cells);
+  typedKey = view.typedKey;
+  drawValue();
+  for (const [number, input] of valueInputs().entries()) {
+    if (typeof view.typed[number] === "string") input.value = view.typed[number];
+  }
 }
 
 // Copies the page's files into the browser's cache. That cannot wait for the end, because chaosctl then exits at once.

@@ -25,6 +25,7 @@ from chaosctl.play.rationing import ROWS_TO_MEASURE, ROWS_TO_SCAN, Rationed
 from chaosctl.recording.calls import Call, calls_of
 from chaosctl.recording.files.recorder import Rows
 from chaosctl.recording.files.stored_run import StoredExperiment, StoredRun
+from chaosctl.recording.files.verdict_document import Damage
 from chaosctl.recording.recording import Recording, RunInfo
 from chaosctl.reports.details.anomalies import found_anomalies
 from chaosctl.reports.details.failed_requests import failures_text
@@ -79,15 +80,14 @@ class JudgedGame(NamedTuple):
                 costs.append(f"{words or name}: {amount}")
         if latency := overall_value(healthy, "latency-p50"):
             costs.append(f"fault-free latency: {measured_text(healthy, 'latency-p50', latency)}")
-        anomaly = "none" if self.run.verdict.verdict == "pass" else brief_answer(run)
-        return {"violation": anomaly, "downtime": _downtime(run), "cost": printable("; ".join(costs))}
+        return {"violation": _violations(run), "downtime": _downtime(run), "cost": printable("; ".join(costs))}
 
 
 def forecast_of(plan: Plan, run: StoredRun, now_ns: int, end_ns: int, final_tables: TablesByName) -> Forecast:
     """Return the verdict of a judged run, with all the damage that the screen of that run lists."""
     assert run.verdict, "it is judged"
     verdict = run.verdict.verdict
-    damage = tuple(anomaly.damage for anomaly in found_anomalies(run) if anomaly.check and anomaly.damage)
+    damage = _forbidden_damage(run)
     violation = brief_answer(run) if verdict == "fail" else ""
     answer = join_nonempty(" ", answer_of(run, names_all_damage=True), *_challenge_sentences(plan, run))
     return Forecast(now_ns, end_ns, verdict, answer, violation, final_tables, damage)
@@ -118,6 +118,19 @@ def damage_so_far(plan: Plan, info: RunInfo, rows: Rows, now_ns: int) -> Forecas
         return None
     answer = as_sentence("; ".join(dict.fromkeys(findings)))
     return Forecast(now_ns, now_ns, "fail", answer, findings[0], {}, damage)
+
+
+def _forbidden_damage(run: StoredRun) -> tuple[Damage, ...]:
+    """Return the damage for which checks have failed, the gravest first."""
+    return tuple(anomaly.damage for anomaly in found_anomalies(run) if anomaly.check and anomaly.damage)
+
+
+def _violations(run: StoredRun) -> str:
+    """Return why a run has not passed, with all of its damage, because the gravest may not be the challenge's."""
+    if run.verdict and run.verdict.verdict == "pass":
+        return "none"
+    findings = [brief_answer(run), *(printable(damage.text) for damage in _forbidden_damage(run))]
+    return "; ".join(dict.fromkeys(findings))
 
 
 def _challenge_sentences(plan: Plan, run: StoredRun) -> Iterator[str]:

@@ -29,13 +29,13 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from chaosctl.play.engine import Engine, Forecast, PlaybackControl, RemedyComparison
+from chaosctl.play.engine import Engine, Forecast, NotSimulatedYet, PlaybackControl, RemedyComparison
 from chaosctl.play.limits import challenge_of, limits_of
 from chaosctl.play.moves import MoveRefused, PlayerCommand
 from chaosctl.play.picture import Painter, Picture
 from chaosctl.play.rationing import ROWS_TO_SCAN, Rationed
 from chaosctl.play.results import CardWriter, ClientCard
-from chaosctl.play.simulated import SPEEDS
+from chaosctl.play.simulated import POLL_S, SPEEDS
 from chaosctl.reports import html
 from chaosctl.support.errors import BadInput
 from chaosctl.support.text import printable
@@ -116,7 +116,7 @@ class Result(msgspec.Struct):
     answer: str = ""
     """What the checks have found. For an unknown verdict, its reason, without the advice about keys of the file."""
     note: str = ""
-    """How the file differs from all the moves in the original design, if it does."""
+    """Why the game has ended by itself, and how the file differs from all the moves in the original design."""
 
 
 class ShownFault(NamedTuple):
@@ -144,7 +144,7 @@ class GameFrame(msgspec.Struct):
     waits_for: str
     picture: Picture | None
     faults: list[ShownFault]
-    """The present faults. They are taken from the moves, so the page shows them before the run has recorded them."""
+    """The present faults. In a game, the page lists them before the run has recorded them."""
     has_moves: bool
     has_requests: bool
     """Whether the player has sent operations, which the load would replace."""
@@ -203,9 +203,12 @@ class GameServer(ThreadingHTTPServer):
     def service_actions(self) -> None:
         """End an abandoned game. `serve_forever` calls this all the time."""
         now_s = time.monotonic()
-        is_abandoned = now_s - self._engine.watched_s > MAX_UNWATCHED_S or now_s - self._start_s > MAX_WALL_S
-        if is_abandoned and not self._engine.is_over:
-            self._engine.end()
+        if self._engine.is_over:
+            return
+        if now_s - self._engine.watched_s > MAX_UNWATCHED_S:
+            self._engine.end(f"The game has ended by itself, because no page was open for {MAX_UNWATCHED_S // 60} min.")
+        elif now_s - self._start_s > MAX_WALL_S:
+            self._engine.end(f"The game has ended by itself, because it was open for {MAX_WALL_S // 60} min.")
 
     def process_request(self, request: Any, client_address: Any) -> None:
         """Accept a connection, and cut the oldest connections if too many are open, because each occupies a thread.
@@ -256,18 +259,18 @@ class GameServer(ThreadingHTTPServer):
             view = engine.view()
             now_ns = engine.now_ns
             is_running = engine.is_running
+            made = game.moves_until(engine.moves_until_ns)
             if not waits_for:
                 if self._painter.plan is not view.plan:  # As when the player looks at the run with a remedy.
                     self._painter = Painter(view.plan, view.info)
-                sent_ns = {move.time_ns for move in game.moves if move.script}
+                sent_ns = {move.time_ns for move in made if move.script}
                 picture = self._painter.picture(
                     view.rows, now_ns, self._span_ns, view.snapshots, sent_ns, is_running=is_running
                 )
                 card = self._card_writer.card(view, now_ns, is_running=is_running)
-            active, armed = game.faults_at(engine.moves_until_ns, view.rows.faults)
+            active, armed = engine.faults()
             faults = [ShownFault(each.name, each.words, each.state, sorted(each.nodes)) for each in active]
             faults += [ShownFault(each.name, each.armed_words, "armed", sorted(each.nodes)) for each in armed]
-            made = game.moves_until(engine.moves_until_ns)
             find_examples = partial(game.next_examples, engine.rows.operations, now_ns)
             return GameFrame(
                 now_ns=now_ns,
@@ -299,22 +302,29 @@ class GameServer(ThreadingHTTPServer):
         `name` is "move" for a move, "time" to control the playback, "finish" to end the game, or "seen" when the page
         has shown the result. Raises msgspec.DecodeError if the body is malformed.
         """
-        engine = self._engine
-        with self._lock:
+        while True:
             try:
-                if name == "seen":
-                    self._has_shown_result.set()
-                elif engine.is_over:
-                    return "The game is over."
-                elif name == "move":
-                    engine.move(msgspec.json.decode(body, type=PlayerCommand))
-                elif name == "time":
-                    engine.control(msgspec.json.decode(body, type=PlaybackControl))
-                else:
-                    engine.end()
+                with self._lock:
+                    self._obey(name, body)
+            except NotSimulatedYet:  # The page sends its next request only after our response, so the order stays.
+                time.sleep(POLL_S)
             except MoveRefused as refusal:
                 return printable(str(refusal))
-        return ""
+            else:
+                return ""
+
+    def _obey(self, name: str, body: bytes) -> None:
+        engine = self._engine
+        if name == "seen":
+            self._has_shown_result.set()
+        elif engine.is_over:
+            raise MoveRefused("The game is over.")
+        elif name == "move":
+            engine.move(msgspec.json.decode(body, type=PlayerCommand))
+        elif name == "time":
+            engine.control(msgspec.json.decode(body, type=PlaybackControl))
+        else:
+            engine.end()
 
 
 class _Handler(BaseHTTPRequestHandler):

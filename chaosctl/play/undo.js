@@ -1,8 +1,5 @@
-// Tells the player which moves a control drops, before and after it does, and takes the picture back with each Undo (undo.py).
+// Tells the player which moves a control drops, before and after it does (undo.py).
 "use strict";
-
-// For each change of the moves, the values that the cells had shown before it (data.js).
-const pastsBeforeChanges = [];
 
 const countOfMoves = (count, kind = "") => `${count} ${kind}${count === 1 ? "move" : "moves"}`;
 
@@ -21,12 +18,4 @@ async function finish() {
   $("question-text").textContent = `You have gone back in time. If you finish here, the file will lack ${countOfMoves(later_moves, "later ")}.`;
   if (!frame.is_paused) post("time", { action: "pause" });
   $("question").showModal();
-}
-
-// Keeps what the picture marks as overwritten in line with the history, when the load or an Undo swaps that.
-function followChanges(before) {
-  if (!before) return;
-  for (let change = before.changes; change < frame.changes; change++) pastsBeforeChanges[change] = structuredClone(pasts.game);
-  if (frame.changes < before.changes) pasts.game = pastsBeforeChanges[frame.changes] ?? new Map();
-  else if (frame.changes > before.changes && frame.has_load && !before.has_load) pasts.game = new Map();
 }

@@ -34,7 +34,8 @@ EXPECTED_FAILURES = read_expected_failures()
 def test_variant_overrides_one_step_and_has_an_experiment(pattern, variant):
     broken = load_pattern(pattern).broken[variant]
     correct_role = next(role for role in load_pattern(pattern).roles.values() if issubclass(broken, role))
-    [step] = [name for name, member in vars(broken).items() if inspect.isfunction(member)]
+    methods = {name for name, member in vars(broken).items() if inspect.isfunction(member)}
+    [step] = methods - {"variables"}  # That only hides the missing part from a game.
     assert hasattr(correct_role, step)
     assert not hasattr(Role, step), "the step must belong to the protocol, not to the runtime"
 

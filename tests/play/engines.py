@@ -4,10 +4,11 @@ import threading
 from contextlib import contextmanager
 from pathlib import Path
 
-from chaosctl.play.engine import PlaybackControl
+from chaosctl.play.engine import NotSimulatedYet, PlaybackControl
 from chaosctl.play.game import Game
 from chaosctl.play.moves import PlayerCommand
 from chaosctl.play.results import CardWriter
+from chaosctl.play.server import FAREWELL_S, GameServer, Result
 from chaosctl.play.simulated import Simulated
 from chaosctl.support.units import NS_PER_MS
 from tests.play.player import wait_for
@@ -31,7 +32,7 @@ def go_to(engine, time_ms):
     wait_for(lambda: engine.advance() or not engine.waits_for)
 
 
-def play(engine, steps):
+def play(engine, steps, after_each=lambda: None):
     leaders = [row.node for row in engine.rows.events if row.event == "became_leader"]
     for step in steps:
         if isinstance(step, int):
@@ -39,10 +40,35 @@ def play(engine, steps):
         else:
             nodes = leaders[-1:] if step.nodes == ["leader"] else step.nodes
             engine.move(PlayerCommand(step.action, nodes, step.name, step.value))
+        after_each()
+
+
+def control(engine, *request, **named):
+    """Control the playback, and wait for the simulation if a step needs that."""
+
+    def is_done():
+        try:
+            engine.control(PlaybackControl(*request, **named))
+        except NotSimulatedYet:
+            return False
+        return True
+
+    wait_for(is_done)
+
+
+@contextmanager
+def serving(engine):
+    with GameServer(0) as server:
+        server.start(engine)
+        try:
+            yield server
+        finally:
+            engine.watched_s -= FAREWELL_S  # No page waits for the result.
+            server.stop(Result("pass", ""))
 
 
 def wait_for_verdict(engine):
-    return wait_for(lambda: engine.forecast and engine.forecast.time_ns == engine.now_ns and engine.forecast.verdict)
+    return wait_for(lambda: (each := engine.forecast) and each.time_ns == engine.moves_until_ns and each.verdict)
 
 
 def card_of(engine):

@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from chaosctl.play.simulated import FIRST_SPEED
 from tests.play.hints import HINTS
 from tests.play.player import Page, playing, wait_for
 
@@ -89,8 +90,32 @@ def test_a_reload_restores_the_picture(browser):
         page.toggle_time()
         page.click("#reset")
         page.wait_for_text("#notice b", "3 moves")
+        browser.refresh()
+        page.wait_for_text("#notice b", "3 moves")
         page.click("#undo")
         wait_for(lambda: picture() == before)
+
+
+@pytest.mark.conformance
+def test_keys_stay_shortcuts_in_a_list_a_held_key_queues_nothing_and_a_reload_keeps_a_typed_value(browser):
+    with playing("paxos") as player:
+        page = Page(browser, player)
+        page.tab_to("#speed")
+        page.type(" r1s")
+        wait_for(lambda: page.texts('[aria-pressed="true"]') == ["n1"])
+        browser.execute_script("return lastPost")
+        assert (player.frame()["is_paused"], player.frame()["speed"]) == (True, FIRST_SPEED)
+
+        hold = """for (let count = 0; count < 50; count++) {
+            document.body.dispatchEvent(new KeyboardEvent("keydown", { key: "b", repeat: count > 0, bubbles: true }));
+        }
+        return postsInFlight;"""
+        assert browser.execute_script(hold) == 1
+
+        page.tab_to("#value input")
+        page.type("4711")
+        browser.refresh()
+        wait_for(lambda: browser.execute_script("return valueInputs()[0]?.value") == "4711")
 
 
 @pytest.mark.conformance

@@ -144,6 +144,8 @@ WITHOUT_EFFECT = {
     "the one node that should receive": [("send", ["n1", "n2"], "read", 0)],
     "write takes": [("send", ["n1"], "write", 7)],
     "takes \\[key, value": [("send", ["n1"], "write", [[1], 7])],
+    "null cannot be sent": [("send", ["n1"], "write", [0, None])],
+    "true cannot be sent": [("send", ["n1"], "read", True)],
     "not in flight": [("drop", [], "", 1)],
     "no node n9": [("crash", ["n9"])],
 }

@@ -11,11 +11,11 @@ from chaosctl.node.shapes import Log, Table, Value
 from chaosctl.play import simulated
 from chaosctl.play.items import StoredItems
 from chaosctl.play.moves import PlayerCommand
-from chaosctl.play.server import FAREWELL_S, GameServer, Result
+from chaosctl.play.server import GameServer
 from chaosctl.recording.files.stored_run import read_run
 from chaosctl.reports.screen.answer import answer_of
 from chaosctl.support.units import NS_PER_MS
-from tests.play.engines import go_to, simulating, wait_for_verdict
+from tests.play.engines import go_to, serving, simulating, wait_for_verdict
 from tests.play.player import wait_for
 
 FRAME_COUNT = 40
@@ -26,13 +26,8 @@ def frames_from(engine, time_ms):
     """Return the function calls of frames while time runs, the frame after it stops, and that of a new page."""
 
     def with_server(watch):
-        with GameServer(0) as server:
-            server.start(engine)
-            try:
-                return watch(server)
-            finally:
-                engine.watched_s -= FAREWELL_S  # No page waits for the result.
-                server.stop(Result("pass", ""))
+        with serving(engine) as server:
+            return watch(server)
 
     def run_and_stop(server):
         server.frame()

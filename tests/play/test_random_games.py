@@ -37,9 +37,8 @@ class RandomPlayer:
     def wait_for_verdict(self):
         """Return the verdict of the banner, once it is that of this moment."""
         frame = self.settle()
-        if not frame["comparison"]:
-            script = "return frame.forecast?.time_ns"
-            wait_for(lambda: self.page.browser.execute_script(script) == frame["now_ns"])
+        judged_ns = min(frame["now_ns"], frame["comparison"]["left_at_ns"]) if frame["comparison"] else frame["now_ns"]
+        wait_for(lambda: self.page.browser.execute_script("return frame.forecast?.time_ns") == judged_ns)
         return self.page.wait_for_text("#forecast b", "PASS|FAIL|UNKNOWN")[0].lower()
 
     def move(self):

@@ -9,7 +9,7 @@ from chaosctl.play.moves import PlayerCommand
 from chaosctl.play.picture import Painter
 from chaosctl.recording.files.stored_run import read_run
 from chaosctl.support.units import NS_PER_MS
-from tests.play.engines import go_to, play, simulating, try_remedy, wait_for_verdict
+from tests.play.engines import control, go_to, play, simulating, try_remedy, wait_for_verdict
 from tests.play.hints import HINTS, send, transfer
 
 FOUR_MOVES = [send("n1", "propose", 1), 50, PlayerCommand("crash", ["n2", "n3"]), 50, PlayerCommand("heal"), 50]
@@ -105,10 +105,10 @@ def test_each_step_back_undoes_a_step():
         times_ns = []
         for _ in range(6):
             times_ns.append(engine.now_ns)
-            engine.control(PlaybackControl("step"))
+            control(engine, "step")
         assert len(set(times_ns)) == 6
         for time_ns in reversed(times_ns):
-            engine.control(PlaybackControl("back"))
+            control(engine, "back")
             assert engine.now_ns == time_ns
 
 
@@ -117,7 +117,7 @@ def test_a_step_back_reaches_the_last_event_however_long_ago_it_is():
     with simulating("tcc") as engine:
         go_to(engine, 2000)
         play(engine, [transfer("n1"), 3000])
-        engine.control(PlaybackControl("back"))
+        control(engine, "back")
         assert engine.now_ns in {row.time for rows in engine.rows for row in rows}
 
 
@@ -130,7 +130,6 @@ def test_the_design_that_is_shown_is_saved(pattern):
         go_to(engine, 2000)
         play(engine, HINTS[pattern].steps)
         try_remedy(engine, remedy)
-        engine.control(PlaybackControl("back"))
         shown = engine.view().plan.experiment.system
     assert read_run(engine.finish()).verdict.verdict == verdict
     assert tomllib.loads(engine.game.file.path.read_text())["system"]["pattern"] == shown.pattern

@@ -1,6 +1,9 @@
 """Broken variants: common bugs in transactional messages; each overrides one step of one role."""
 
+from typing import Any
+
 from chaosctl.node.role import Role, Transaction
+from chaosctl.node.variables import only_in_play
 from chaosctl.patterns.transactions.transactional_message import Broker, LocalOutcome, Participant, Payload
 
 
@@ -33,6 +36,10 @@ class NoCheckBack(Broker):
     async def check(self, gid: str, producer: str) -> None:
         """Ask nothing."""
 
+    @only_in_play
+    def variables(self) -> dict[str, Any]:
+        return super().variables() | {"check-back": None}
+
 
 class NotIdempotent(Participant):
     """Does not deduplicate messages. A redelivered message is applied again."""
@@ -41,6 +48,10 @@ class NotIdempotent(Participant):
 
     async def is_received(self, transaction: Transaction, payload: Payload) -> bool:  # noqa: ARG002 (the bug)
         return False
+
+    @only_in_play
+    def variables(self) -> dict[str, Any]:
+        return super().variables() | {"inbox": None}  # No delivery looks into it.
 
 
 BROKEN: dict[str, type[Role]] = {

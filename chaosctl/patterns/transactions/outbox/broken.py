@@ -1,6 +1,9 @@
 """Broken variants: common bugs with a local message table; each overrides one step of its role."""
 
+from typing import Any
+
 from chaosctl.node.role import Role, Transaction
+from chaosctl.node.variables import only_in_play
 from chaosctl.patterns.transactions.outbox.participant import Participant
 from chaosctl.patterns.transactions.outbox.protocol import OutboxMessage
 
@@ -23,6 +26,10 @@ class NotIdempotent(Participant):
 
     async def is_received(self, transaction: Transaction, message: OutboxMessage) -> bool:  # noqa: ARG002 (the bug)
         return False
+
+    @only_in_play
+    def variables(self) -> dict[str, Any]:
+        return super().variables() | {"inbox": None}  # No delivery looks into it.
 
 
 class MarksFirst(Participant):
