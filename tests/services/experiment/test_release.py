@@ -10,7 +10,6 @@ from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.planning import load_plan
 from chaosctl.services.experiment.connections import has_peers, ports_of
 from chaosctl.services.experiment.release_plan import planned_stages
-from chaosctl.services.experiment.skipped_steps import missing_kinds
 from chaosctl.services.servers.system import load_system
 from chaosctl.support.errors import BadInput
 from tests.services.experiment.service_files import READ, WRITE, assert_survives_a_dump, service_file
@@ -122,7 +121,3 @@ def test_a_single_service_with_peers_is_released_as_a_cluster(nodes, peers, is_c
     """A cluster may respond with errors while it elects a leader, so a stage must wait for it."""
     experiment = load(release_file(nodes=nodes, start=f'"./kvd", "{{listen:8080}}"{peers}'), catalogue())
     assert has_peers(experiment.system, experiment.release.service_in(experiment.system)) is is_cluster
-
-
-def test_a_release_does_not_list_sigterm_as_untested():
-    assert "SIGTERM" not in missing_kinds(load(release_file(), catalogue()), left_out=())
