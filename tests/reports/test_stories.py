@@ -121,6 +121,19 @@ def test_a_promotion_is_told_with_its_crash_even_if_a_sweep_has_recorded_the_run
     assert screen_of(read_run(Path(sweep["groups"][0]["run"]))).answer == screen.answer
 
 
+def test_a_missed_limit_is_told_with_the_fault_that_it_needs(proven):
+    run = proven("""
+        seed = 1
+        duration = "1500ms"
+        workload.rate = 60
+        system.pattern = "single"
+        faults = [{ kind = "crash", target = "n1", at = "500ms", duration = "500ms" }]
+        expect.thresholds = ["downtime < 400ms"]
+    """)
+    answer = screen_of(run).answer
+    assert answer.index("crash") < answer.index("downtime")
+
+
 def test_a_split_brain_is_told_first_even_if_the_failover_has_lost_more_writes(simulated):
     run = simulated(SPLIT_BRAIN)
     screen, trade_offs = screen_of(run), run.recording.info.contract.loss_trade_offs

@@ -10,7 +10,6 @@ The word "so" follows only a fault without which the failure does not happen (`f
 For a real program, the second sentence says instead where the failure first showed (`origin.py`).
 """
 
-from collections.abc import Sequence
 from enum import Enum, auto
 
 from chaosctl.analysis.checks import DURABILITY, STAYS_READABLE
@@ -21,7 +20,7 @@ from chaosctl.analysis.facts.run.fault_impact import effective_occurrences
 from chaosctl.analysis.facts.run.phases import FaultPeriod
 from chaosctl.analysis.facts.run.steps import early_stop
 from chaosctl.analysis.facts.visibility import visibility_of
-from chaosctl.analysis.findings.blame import blame_of, fault_behind_command
+from chaosctl.analysis.findings.blame import Blame, blame_of, fault_behind_command
 from chaosctl.analysis.findings.onset import step_control_of
 from chaosctl.analysis.metrics import measures_damage
 from chaosctl.analysis.verdict.checking import skipped_checks
@@ -199,10 +198,7 @@ def data_clause(run: StoredRun) -> str:
     if anomaly and anomaly.damage and anomaly.counted_as == "unreplicated-writes":
         return f"{anomaly.damage.clause}, although present on {visibility_of(run.recording).holders}"
     if anomaly and anomaly.damage:
-        blame = blame_of(run, anomaly.check)
-        if blame.explains_all and len(blame.causes) <= MAX_CAUSES:
-            return _with_causes(run.recording, blame.causes, anomaly.damage.clause)
-        return anomaly.damage.clause
+        return _with_causes(run.recording, blame_of(run, anomaly.check), anomaly.damage.clause)
     if finding := _first_failed(run, is_about_data=True):
         return f"{finding}, but no check found wrong data" if is_data_intact(run) else finding
     return _tolerated_clause(run) or _intact_data_clause(run)
@@ -216,10 +212,13 @@ def _first_failed(run: StoredRun, *, is_about_data: bool) -> str:
     return ""
 
 
-def _with_causes(recording: Recording, faults: Sequence[FaultPeriod], outcome: str) -> str:
+def _with_causes(recording: Recording, blame: Blame, outcome: str) -> str:
     """Tell a single fault before its outcome, or only name the faults if the sentence would not fit on a line."""
+    faults = blame.causes
+    if not blame.explains_all or len(faults) > MAX_CAUSES:
+        return outcome
     event = _past_event(recording, faults[0])
-    if occasion := fault_behind_command(tuple(faults), recording):
+    if occasion := fault_behind_command(faults, recording):
         return f"{_past_event(recording, occasion)}, and then {event}, so {outcome}"
     if len(faults) == 1 and len(f"{INDENT}{event}, so {outcome}.") <= COLUMNS:
         return f"{event}, so {outcome}"
@@ -350,6 +349,9 @@ def _missed_limit(run: StoredRun) -> ThresholdResult | None:
 def _clauses_of_missed_limit(run: StoredRun, missed: ThresholdResult) -> list[str]:
     """Tell the missed limit, and then what became of the data and the clients, unless the limit is about that."""
     clause = _missed_threshold_clause(run, missed)
+    first_missed = next(threshold for threshold in run.thresholds if threshold.result is Verdict.FAIL)
+    if missed is first_missed:  # Control runs judge only that one.
+        clause = _with_causes(run.recording, blame_of(run), clause)
     if missed.metric == "dual-leader-time" and _has_idle_stale_leader(run):
         return [f"{clause}, but the stale leader did no work", clients_clause(run)]
     if measures_damage(missed.metric):
