@@ -209,7 +209,7 @@ def _rows_of_steps(log: StepLog, steps: Sequence[Step]) -> Iterator[_PageRow]:
         # on only those that overlap these steps.
         start_ns, end_ns = steps[0].time_ns, steps[-1].time_ns
         faults = [one for one in log.diagram.faults if one.start_ns <= end_ns and one.end_ns >= start_ns]
-        terms = [one for one in log.diagram.terms if one.start_ns <= end_ns and one.end_ns >= start_ns]
+        terms = [one for one in log.diagram.terms if one.start_ns <= end_ns and one.claimed_until_ns >= start_ns]
         diagram = replace(log.diagram, faults=faults, terms=terms)
         yield from (_row(row, diagram) for row in diagram.rows_of(steps))
 

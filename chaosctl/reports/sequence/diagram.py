@@ -119,8 +119,7 @@ class Diagram:
             positions = list(consecutive)
             for position in positions:
                 step = joined[position]
-                if isinstance(step, Note):
-                    last_notes |= dict.fromkeys(step.lifelines, step)
+                last_notes |= _change_of_leader(step)
                 if is_kept:
                     rows.append(self._row(step, _moment_ns(joined, position), last_notes))
             if is_kept or not rows:  # A fold above the first row gets no mark.
@@ -131,7 +130,12 @@ class Diagram:
 
     def rows_of(self, steps: Sequence[Step]) -> list[DiagramRow]:
         """Return a row for each of these steps, such as those that a fold stands for."""
-        return [self._row(step, _moment_ns(steps, position), {}) for position, step in enumerate(steps)]
+        rows = []
+        last_notes: dict[str, Note] = {}
+        for position, step in enumerate(steps):
+            last_notes |= _change_of_leader(step)
+            rows.append(self._row(step, _moment_ns(steps, position), last_notes))
+        return rows
 
     @cached_property
     def _joined_steps(self) -> list[Step]:
@@ -183,7 +187,7 @@ class Diagram:
             return "paused"
         # A node may step down and win again within one instant.
         has_just_stepped_down = last is not None and last.kind == "steps-down" and last.time_ns >= time_ns
-        leads = any(term.node == node and term.start_ns <= time_ns < term.end_ns for term in self.terms)
+        leads = any(term.node == node and term.start_ns <= time_ns < term.claimed_until_ns for term in self.terms)
         return "leader" if leads and not has_just_stepped_down else "running"
 
 
@@ -194,6 +198,13 @@ def _fold_mark(hidden: Sequence[Step]) -> Note | None:
         return None
     text = f"{count} more {plural(count, 'message')}"
     return Note(time_ns=hidden[-1].time_ns, text=text, kind="fold", folded=tuple(hidden))
+
+
+def _change_of_leader(step: Step) -> dict[str, Note]:
+    """Return the step by each of its lifelines, if it begins or ends a leader's term."""
+    if isinstance(step, Note) and step.kind in ("leads", "steps-down"):
+        return dict.fromkeys(step.lifelines, step)
+    return {}
 
 
 def _is_active(fault: FaultPeriod, time_ns: int) -> bool:

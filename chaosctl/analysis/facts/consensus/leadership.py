@@ -51,6 +51,11 @@ class LeaderTerm:
         """Whether the term ended in the instant in which it began, so that the node never acted as the leader."""
         return self.is_over and self.start_ns == self.end_ns
 
+    @property
+    def claimed_until_ns(self) -> int:
+        """When the node gave up its claim. Unlike `end_ns`, this covers the final reads, which follow the run's end."""
+        return self.end_ns if self.is_over else END_OF_TIME
+
 
 class Overlap(NamedTuple):
     """An interval in which several nodes claimed to be leader. `nodes` is in the order of their claims."""
