@@ -29,6 +29,21 @@ const entries = (some) => Object.fromEntries(some.map((cell) => [name(cell), cel
 return [entries(cells), entries(cells.filter((cell) => cell.querySelector("mark")))];
 """
 
+WATCH_FOCUS = """
+window.visited = [];
+document.addEventListener("focusin", ({ target }) => visited.push(target));
+const candidates = [...document.querySelectorAll("a[href], button, input, select, summary, [tabindex]")];
+window.stops = candidates.filter((each) => each.tabIndex >= 0 && each.checkVisibility());
+return stops.length;
+"""
+
+ASKED_ROW = """
+const row = document.querySelector(".asked"), words = row.querySelector(".backing").getBoundingClientRect();
+const frame = document.querySelector(".stepper .wide").getBoundingClientRect();
+const isSeen = frame.left <= words.left && words.right <= frame.right && 0 <= words.top && words.bottom <= innerHeight;
+return [`${row.querySelector(".words").getAttribute("x")} ${row.textContent}`, isSeen];
+"""
+
 
 def step_through(browser):
     """Give the diagram the focus, and press a key for each row. Return the cells, and the marked ones, after each."""
@@ -276,3 +291,60 @@ def test_a_phone_scrolls_the_diagram_and_not_the_page(open_page, store):
     browser.execute_cdp_cmd("Emulation.clearDeviceMetricsOverride", {})
     assert page_fits
     assert scrolled > 200
+
+
+def test_tab_leads_through_a_whole_report_that_has_a_fold_and_back(open_page, simulated):
+    browser = open_page(simulated("split-brain/no-quorum"))
+    assert browser.find_elements(By.CSS_SELECTOR, ".fold[tabindex]")
+    count = browser.execute_script(WATCH_FOCUS)
+    forwards = webdriver.ActionChains(browser, duration=0).send_keys(Keys.TAB * count)
+    forwards.key_down(Keys.SHIFT).send_keys(Keys.TAB * (count - 1)).key_up(Keys.SHIFT).perform()
+    visited = browser.execute_script("return visited.map((each) => stops.indexOf(each))")
+    assert visited == [*range(count), *reversed(range(count - 1))]
+
+
+@pytest.mark.rows(ci=1)
+@pytest.mark.parametrize(("name", "leader"), [("split-brain/no-quorum", "n5"), ("raft/disk-loss", "n3")])
+def test_the_last_leader_still_leads_during_the_final_reads(open_page, simulated, name, leader):
+    browser = open_page(simulated(name))
+    cells, _ = browser.execute_script(TABLE)
+    assert [cell for cell, value in cells.items() if value == "leader"] == [f"{leader} status"]
+
+    end_ns = simulated(name).recording.info.end_ns
+    zoom(browser, {"fromNs": end_ns + 1, "toNs": 2 * end_ns})
+    cells, _ = browser.execute_script(TABLE)
+    assert cells[f"{leader} status"] == "leader"
+
+
+@pytest.mark.conformance
+def test_each_line_of_the_timeline_marks_a_row_of_its_own_which_a_phone_shows(open_page, simulated):
+    browser = open_page(simulated("split-brain/no-quorum"))
+    lines = browser.find_elements(By.CSS_SELECTOR, ".facts button")
+    times = [line.get_attribute("data-time") for line in lines]
+    assert max(Counter(times).values()) >= 3
+    rows = []
+    with screen(browser, 390):
+        for number in range(1, len(lines) + 1):
+            draw(browser, f".facts button:nth-child({number})")
+            row, is_seen = browser.execute_script(ASKED_ROW)
+            assert is_seen, row
+            rows.append(row)
+    assert len(set(rows)) == len(lines)
+
+
+@pytest.mark.conformance
+def test_hiding_the_operations_of_clients_leaves_the_election(open_page, simulated):
+    browser = open_page(simulated("split-brain/no-quorum"))
+    all_rows = draw(browser, "[data-kind=leads][data-nodes*=n4]")
+    assert texts(browser, ".link")
+    checkbox = browser.find_element(By.CSS_SELECTOR, ".operations input")
+    checkbox.send_keys(Keys.SPACE)
+    assert not texts(browser, ".link")
+    assert "becomes leader" in texts(browser, ".asked")[0]
+    assert any(text.startswith("announce leader") for text in texts(browser))
+    checkbox.send_keys(Keys.SPACE)
+    assert texts(browser) == all_rows
+
+    checkbox.send_keys(Keys.SPACE)
+    draw(browser, "#lost-writes button")
+    assert texts(browser, ".link"), "the reader has asked for this operation"

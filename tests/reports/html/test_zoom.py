@@ -224,3 +224,12 @@ def test_the_plots_are_legible_on_every_screen(open_page, simulated, experiment)
             for key in "0+":
                 browser.find_element(By.CLASS_NAME, "timeline").send_keys(key)
                 assert flaws(browser) == []
+
+
+@pytest.mark.conformance
+def test_a_mark_stands_at_the_time_that_its_list_gives(open_page, simulated):
+    browser = open_page(simulated("raft/disk-loss"))  # Its stale reads wait for up to a second.
+    times_ms = [1000 * float(time["text"].split()[0]) for time in boxes(browser, "#stale-reads time")]
+    marks = [middle_of(mark)[0] for mark in boxes(browser, ".latency-plot .stale-reads use")]
+    assert marks
+    assert marks == pytest.approx([pixel_of(browser, time_ms) for time_ms in times_ms], abs=2)

@@ -2,6 +2,7 @@
 // Python chose, or a part of the log.
 
 const MIN_SPACING = 80, MAX_SPACING = 260; // In pixels, between lifelines.
+const HEADING_PADDING = 15; // In pixels, on both sides together, as in page.css.
 const PLAY_MS = 900; // Per row.
 
 class Figure {
@@ -9,7 +10,7 @@ class Figure {
     this.root = root;
     this.part = (selector) => root.querySelector(selector);
     this.frame = this.part(".wide");
-    this.isWanted = (row) => !row.is_periodic || this.diagram === this.first || this.part(".heartbeats input").checked;
+    this.isWanted = (row) => !this.isFilteredOut(row);
     this.first = JSON.parse(root.dataset.diagram);
     const actions = {
       play: () => (this.timer ? this.pause() : this.play()),
@@ -22,19 +23,29 @@ class Figure {
       time: () => this.showTime(this.current.time_ns),
     };
     for (const button of root.querySelectorAll("[data-action]")) button.onclick = actions[button.dataset.action];
-    this.part(".heartbeats input").onchange = () => this.draw();
-    this.part("figure").onkeydown = (event) => this.onKey(event);
+    for (const filter of root.querySelectorAll(".controls input")) filter.onchange = () => this.draw();
+    // A handler that is assigned to `onkeydown` cancels the key whenever it returns false, which traps the keyboard.
+    this.part("figure").addEventListener("keydown", (event) => this.onKey(event));
     this.showFirst();
     new ResizeObserver(() => this.room !== this.frame.clientWidth && this.draw()).observe(root);
   }
 
-  // `chosen` has the heartbeats too, and `rows` has what is drawn.
+  isFilteredOut(row) {
+    if (this.diagram === this.first || row.is_asked) return false;
+    if (row.is_periodic) return !this.part(".heartbeats input").checked;
+    if (this.isOneOperation || !isOfOperation(row, this.diagram)) return false;
+    return !this.part(".operations input").checked;
+  }
+
+  // `chosen` also has the rows that the filters hide, and `rows` has what is drawn.
   show(diagram, chosen, title) {
     this.pause();
     Object.assign(this, { diagram, chosen: [...chosen], current: null, statesWidth: 0 });
     this.part(".title").textContent = title;
     this.part(".caption").textContent = diagram.caption;
     this.offer(".heartbeats", diagram !== this.first && diagram.rows.some((row) => row.is_periodic));
+    const mayHideOperations = diagram !== this.first && !this.isOneOperation;
+    this.offer(".operations", mayHideOperations && diagram.lifelines.some((lifeline) => lifeline.is_client));
     this.offer("[data-action=first]", diagram !== this.first);
     this.draw();
     this.frame.scrollTo(0, 0);
@@ -62,17 +73,18 @@ class Figure {
   }
 
   // Shows the rows and the title that `partOf` finds in the log, unless the reader chooses again while it is unpacked.
-  async showPartOfLog(partOf, origin) {
+  async showPartOfLog(partOf, origin, { isOneOperation = false } = {}) {
     const choice = this.choose(origin);
     const log = await (this.log ??= unpackLog(this.root.dataset.log));
     if (choice !== this.choice) return;
-    this.diagram = log; // `isWanted` depends on it.
+    Object.assign(this, { diagram: log, isOneOperation }); // `isWanted` depends on them.
     this.show(log, ...partOf(log));
   }
 
   async showTime(time, line) {
     const title = line ? wordsOf(line) : `All around ${seconds(time)}`;
-    await this.showPartOfLog((log) => [rowsAround(log, time, this.isWanted), title], line);
+    const fact = line?.dataset.kind ? factOf(line) : null;
+    await this.showPartOfLog((log) => [rowsAround(log, time, fact, this.isWanted), title], line);
     this.bringIntoSight();
   }
 
@@ -80,7 +92,7 @@ class Figure {
     await this.showPartOfLog((log) => {
       const [request, rows] = rowsOfOperation(log, operation, times);
       return [rows, request ? `One operation: ${request.text}` : "One operation"];
-    }, button);
+    }, button, { isOneOperation: true });
     this.bringIntoSight();
   }
 
@@ -95,15 +107,27 @@ class Figure {
     const { top, bottom } = this.part(".controls").getBoundingClientRect();
     const isFar = top < 0 || bottom > innerHeight / 2;
     if (isFar) this.part(".controls").scrollIntoView();
+    this.scrollToRow(this.rows.find((row) => row.is_asked) ?? this.rows.find((row) => !isFold(row)));
     if (this.origin && isWithinWindow(this.origin)) return;
     this.offer("[data-action=origin]", Boolean(this.origin));
     this.frame.focus({ preventScroll: true });
+  }
+
+  // On a phone, the words of a row may lie far to the right, or below the window.
+  scrollToRow(row) {
+    this.groups.get(row)?.querySelector(".backing").scrollIntoView({ block: "nearest", inline: "nearest" });
   }
 
   open(fold) {
     this.chosen = this.chosen.flatMap((row) => (row === fold ? opened(fold, this.isWanted) : [row]));
     this.draw();
     this.frame.focus({ preventScroll: true });
+  }
+
+  onKeyOfFold(event, fold) {
+    if (event.key !== "Enter" && event.key !== " ") return;
+    event.preventDefault();
+    this.open(fold);
   }
 
   // Where the diagram has no further row, a key scrolls as usual. So do left and right, if there is more to the side.
@@ -122,9 +146,10 @@ class Figure {
     // The table of states takes the room that it needs. If too little remains, it goes below the diagram.
     this.root.style.setProperty("--states-width", `${this.statesWidth}px`);
     this.root.classList.remove("is-stacked");
-    this.root.classList.toggle("is-stacked", frame.clientWidth < LEFT + MIN_SPACING * lifelines.length);
+    const minSpacing = minSpacingOf(lifelines);
+    this.root.classList.toggle("is-stacked", frame.clientWidth < LEFT + minSpacing * lifelines.length);
     this.room = frame.clientWidth;
-    const spacing = Math.max(MIN_SPACING, Math.min(MAX_SPACING, Math.floor((this.room - LEFT) / lifelines.length)));
+    const spacing = Math.max(minSpacing, Math.min(MAX_SPACING, Math.floor((this.room - LEFT) / lifelines.length)));
     const width = Math.max(this.room, LEFT + spacing * lifelines.length);
     this.part(".sideways").hidden = width <= this.room;
     const layout = { width, room: this.room, x: (at) => LEFT + spacing * at + Math.floor(spacing / 2), wallX: LEFT + spacing * wall };
@@ -132,7 +157,7 @@ class Figure {
       element("div", { class: "heading", title: `${name} ${roles}`, style: `width: ${(100 * spacing) / (width - LEFT)}%` },
         element("div", {}, element("b", { class: "name" }, name), element("small", {}, roles))));
     const widest = Math.max(...lifelines.map(({ name }) => widthOf(name, true)));
-    const nameSize = Math.max(11, Math.min(14, Math.floor((13 * (spacing - 15)) / widest)));
+    const nameSize = Math.max(11, Math.min(14, Math.floor((13 * (spacing - HEADING_PADDING)) / widest)));
     let y = 0, time = "";
     this.groups = new Map(this.rows.map((row) => {
       const [group, height] = drawRow(row, layout, !isFold(row) && row.time !== time);
@@ -143,11 +168,10 @@ class Figure {
         group.setAttribute("tabindex", 0);
         group.setAttribute("role", "button");
         group.onclick = () => this.open(row);
-        group.onkeydown = (event) => ["Enter", " "].includes(event.key) && (event.preventDefault(), this.open(row));
+        group.addEventListener("keydown", (event) => this.onKeyOfFold(event, row));
       } else if (!isFold(row)) {
         // The words of a client's row are a link to its operation. The rest of the row steps, as every row does.
-        const isOfClient = [...(row.senders ?? []), ...row.on].some((at) => lifelines[at].is_client);
-        const isLink = isOfClient && row.operation !== undefined;
+        const isLink = isOfClient(row, this.diagram) && row.operation !== undefined;
         group.classList.toggle("link", isLink);
         group.onclick = ({ target }) => (isLink && target.matches(".words") ? this.showOperation(row.operation) : this.stepTo(row));
       }
@@ -225,10 +249,17 @@ class Figure {
   stepTo(row) {
     this.pause();
     this.select(row);
-    this.groups.get(row).querySelector(".backing").scrollIntoView({ block: "nearest", inline: "nearest" });
+    this.scrollToRow(row);
     const isTableBelow = this.part("aside").offsetLeft === this.root.offsetLeft;
     if (isTableBelow) this.root.scrollIntoView();
   }
+}
+
+// Returns the spacing at which no word of a heading breaks, in its smallest font of 11 px.
+function minSpacingOf(lifelines) {
+  const widthsIn = (text, isBold) => text.split(/(?<=[ -])/).map((word) => (widthOf(word.trim(), isBold) * 11) / 13);
+  const widths = lifelines.flatMap(({ name, roles }) => [...widthsIn(name, true), ...widthsIn(roles, false)]);
+  return Math.max(MIN_SPACING, Math.min(MAX_SPACING, Math.ceil(Math.max(...widths)) + HEADING_PADDING));
 }
 
 function wordsOf(line) {
@@ -236,6 +267,11 @@ function wordsOf(line) {
   const holder = line.children.length ? line : line.parentNode;
   const parts = [...holder.children].map((part) => part.textContent);
   return parts.filter(Boolean).join(": ");
+}
+
+// Returns what a line of the timeline says about itself: see the macro `drawn_on_click` of sequence.html.j2.
+function factOf({ dataset }) {
+  return { kind: dataset.kind, nodes: JSON.parse(dataset.nodes), text: dataset.text };
 }
 
 function isWithinWindow(part) {

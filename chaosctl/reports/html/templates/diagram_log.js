@@ -1,6 +1,6 @@
 // Chooses the rows of the log (log.py) for a time, a span of time or an operation.
 //
-// The chosen rows always include the heartbeats, so that the reader can show and hide those without losing the place.
+// The chosen rows include those that a filter hides, so that the reader can show and hide those without losing the place.
 // `isWanted` tells which rows are drawn, and only those are counted.
 
 const ROWS_BEFORE = 10, ROWS_AFTER = 13; // Around the time of a line of the timeline.
@@ -14,13 +14,38 @@ function unpackLog(base64) {
   return new Response(new Blob([bytes]).stream().pipeThrough(new DecompressionStream("gzip"))).json();
 }
 
-function rowsAround(log, time, isWanted) {
+// Marks one row with `is_asked`: that of `fact`, if a line of the timeline was clicked, or else the first at this time.
+function rowsAround(log, time, fact, isWanted) {
   const rows = log.rows.filter((row) => !row.is_outside);
-  const exact = rows.findIndex((row) => row.time_ns === time && !isOrdinary(row) && !isFold(row));
-  const next = rows.findIndex((row) => isWanted(row) && endOf(row) >= time);
-  const at = [exact, next, rows.length].find((position) => position >= 0);
-  if (rows[at] && !isFold(rows[at])) rows[at] = { ...rows[at], classes: `${rows[at].classes ?? ""} asked` };
+  const at = fact ? placeFact(rows, fact, time, log.lifelines) : placeTime(rows, time, isWanted);
+  if (rows[at] && !isFold(rows[at])) rows[at] = { ...rows[at], is_asked: true };
   return [...lastRows(rows.slice(0, at), ROWS_BEFORE, isWanted), ...firstRows(rows.slice(at), ROWS_AFTER, isWanted)];
+}
+
+function placeTime(rows, time, isWanted) {
+  const next = rows.findIndex((row) => isWanted(row) && endOf(row) >= time);
+  return next >= 0 ? next : rows.length;
+}
+
+// Returns the position of the one row that shows a fact. No row shows an outage, for example, so it gets a new one.
+function placeFact(rows, fact, time, lifelines) {
+  const showing = rows.filter((row) => showsFact(row, fact, time, lifelines));
+  if (showing.length === 1) return rows.indexOf(showing[0]);
+
+  const at = rows.findLastIndex((row) => row.time_ns <= time) + 1;
+  const neighbour = rows[Math.max(0, at - 1)];
+  if (!neighbour || isFold(neighbour)) return Math.max(0, at - 1); // The page lacks this part of the run.
+  const { statuses, is_split } = neighbour;
+  const note = { kind: "event", classes: "across", on: [], time_ns: time, time: seconds(time), text: fact.text };
+  rows.splice(at, 0, { ...note, statuses, is_split });
+  return at;
+}
+
+function showsFact(row, { kind, nodes }, time, lifelines) {
+  if (row.kind !== kind) return false;
+  const names = row.on.map((at) => lifelines[at].name);
+  if (!nodes.length) return kind !== "event" && !names.length && row.time_ns === time;
+  return nodes.every((node) => names.includes(node) && (row.acted_ns?.[node] ?? row.time_ns) === time);
 }
 
 function rowsBetween(log, from, to, isWanted) {
@@ -94,5 +119,5 @@ function wantedRows(rows, isWanted) {
     if (missing.length) row.text += " in this page";
     return [row];
   });
-  return wanted.length || !rows.length ? wanted : [{ kind: "fold", text: "There are only heartbeats and polls here" }];
+  return wanted.length || !rows.length ? wanted : [{ kind: "fold", text: "The check boxes above hide all rows here" }];
 }

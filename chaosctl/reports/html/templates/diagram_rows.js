@@ -16,6 +16,8 @@ function element(tag, attributes, ...children) {
 const path = (name, d) => element("path", { class: name, d });
 const isFold = (row) => row.kind === "fold";
 const isOrdinary = (row) => row.kind === "arrow" || row.kind === "event"; // No fault, change of leader or fold.
+const isOfClient = (row, { lifelines }) => [...(row.senders ?? []), ...(row.on ?? [])].some((at) => lifelines[at].is_client);
+const isOfOperation = (row, diagram) => isOrdinary(row) && (row.operation !== undefined || isOfClient(row, diagram));
 
 const ruler = document.createElement("canvas").getContext("2d");
 function widthOf(text, isBold) {
@@ -76,6 +78,7 @@ function drawRow(row, { x, width, room, wallX }, showsTime) {
   const extra = LINE * (lines.length - 1), raise = isRaised ? LINE : 0;
   const top = -ABOVE - extra - raise, height = ROW + extra + raise, baseline = row.senders ? -6 : -2 - raise;
   const group = element("g", { class: `${isFold(row) ? "fold" : "step"} is-${row.kind} ${row.classes ?? ""}` });
+  group.classList.toggle("asked", Boolean(row.is_asked));
   [...(row.statuses ?? "")].forEach((code, at) => group.append(path(`life ${STATUS[code]}`, `M${x(at)} ${top}v${height}`)));
   if (row.is_split) group.append(path("wall", `M${wallX} ${top}l4 6l-8 ${height - 12}l4 6`));
   group.append(
