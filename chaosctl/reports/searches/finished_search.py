@@ -61,7 +61,7 @@ class FinishedSearch(NamedTuple):
             if shrunk := sweep.get("shrunk"):
                 roles[shrunk["run"]] = "the smallest experiment that still fails"
             if worst := sweep["worst"]:
-                roles[worst["run"]] = "the worst run"
+                roles[worst["run"]] = _role_of_worst(sweep)
         for group in sweep["groups"] if sweep else []:
             roles.setdefault(group["run"], f"the first run that failed {group['violates']}")
         return {Path(path).name: role for path, role in roles.items()}
@@ -79,6 +79,18 @@ class FinishedSearch(NamedTuple):
     def _sweep(self) -> SweepDocument:
         assert self._verification is None, "only `sweep` and `explore` write this document"
         return cast("SweepDocument", self.document)
+
+
+def _role_of_worst(sweep: SweepDocument) -> str:
+    """Name the measure of `Sweep.worst_run`, because a threshold on another metric has a worst seed of its own."""
+    run = "the unknown run" if sweep["unknown"] else "the run"
+    if "downtime/all" in sweep["metrics"]:
+        return f"{run} with the longest downtime"
+    if "availability/all" in sweep["metrics"]:
+        return f"{run} with the lowest availability"
+    if "failover-time/all" in sweep["metrics"]:
+        return f"{run} with the slowest failover"
+    return "the first unknown run" if sweep["unknown"] else "the first run"
 
 
 def newest_run_name(folder: Path) -> str:

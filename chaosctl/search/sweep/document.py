@@ -172,6 +172,8 @@ def _swept_threshold(threshold: Threshold, state: Sweep) -> SweptThreshold:
         # We cannot go by the position, because a run of `explore` has only some of the file's thresholds.
         if judged := next((each for each in result.thresholds if threshold_of(each) == threshold), None):
             runs.append((result.seed, judged))
+    if worst_run := state.worst_run():  # It wins a tie, so that a sweep names no second worst seed without a reason.
+        runs.sort(key=lambda run: run[0] != worst_run.seed)
     seed, worst = min(runs, key=lambda run: _worst_first(run[1]), default=(None, without_result(threshold)))
     counts = Counter(judged.result for _seed, judged in runs)
     return {
@@ -189,11 +191,14 @@ def _worst_first(judged: ThresholdResult) -> tuple[int, float]:
     """Return a sort key: the worst verdict, and then the smallest margin to a limit. A run without a value is last."""
     if judged.value is None or not judged.samples:
         return len(SEVERITY_ORDER), 0
+    lowest = highest = judged.value
+    if judged.bounds and judged.result is not Verdict.FAIL:  # The end of the range decides between pass and unknown.
+        lowest, highest = judged.bounds
     margins = []
     if judged.min is not None:
-        margins.append(judged.value - judged.min)
+        margins.append(lowest - judged.min)
     if judged.max is not None:
-        margins.append(judged.max - judged.value)
+        margins.append(judged.max - highest)
     return SEVERITY_ORDER.index(judged.result), min(margins)
 
 
