@@ -10,13 +10,18 @@ from unittest.mock import Mock
 from urllib.parse import unquote
 
 import pytest
+from selenium.webdriver.common.by import By
+from selenium.webdriver.common.keys import Keys
 from typer.testing import CliRunner
 
 from chaosctl.cli.app import app
 from chaosctl.experiment.library import experiments_folder
+from chaosctl.recording.files.run_order import runs_of
 from chaosctl.reports.html.index import write_index
 from tests.conftest import SHORT_PAXOS
+from tests.legibility import flaws, screen
 from tests.logs import renew_digests
+from tests.waiting import wait_until
 
 RESULTS = Path("results")
 TOO_SLOW = '[[expect.thresholds]]\nmetric = "latency-p99"\nmax = 0.000001\n'
@@ -186,3 +191,49 @@ def test_built_in_experiments_are_named_without_the_folder_of_the_installation()
     assert "paxos/duel --set seed=2" in text
     assert "etcd/lock-lease.toml" in text
     assert str(experiments_folder()) not in text
+
+
+def run_with_seeds(count, failing):
+    """Run one file, whose seed counts up from 0. Return the folders."""
+    for seed in range(count):
+        text = re.sub(r"(?m)^seed = .*$", "", SHORT_PAXOS.replace("ask", "a"))
+        Path("a.toml").write_text(f"seed = {seed}\n{text}{TOO_SLOW if seed in failing else ''}")
+        chaosctl("run", "--simulate", "a.toml")
+    return runs_of(RESULTS / "a")
+
+
+@pytest.mark.thorough
+@pytest.mark.xdist_group("browser")
+def test_the_failed_run_of_a_history_opens_by_mouse_and_by_keyboard(browser):
+    failed = run_with_seeds(3, failing={1})[1]
+    chaosctl("report", "--html")
+    page = (failed / "report.html").resolve().as_uri()
+    browser.get((RESULTS / "index.html").resolve().as_uri())
+    browser.find_element(By.CSS_SELECTOR, ".verdicts .fail").click()
+    wait_until(lambda: browser.current_url == page)
+    assert browser.title.startswith("FAIL")
+
+    browser.find_element(By.LINK_TEXT, "All results").click()
+    browser.find_element(By.CSS_SELECTOR, ".runs summary").send_keys(Keys.ENTER)
+    with screen(browser, 390):
+        assert flaws(browser) == []
+    for key in (Keys.TAB, Keys.TAB, Keys.ENTER):
+        browser.switch_to.active_element.send_keys(key)
+    wait_until(lambda: browser.current_url == page)
+
+
+@pytest.mark.thorough
+def test_a_long_history_gets_pages_up_to_its_limits_and_keeps_those_that_exist(monkeypatch):
+    monkeypatch.setattr("chaosctl.reports.html.index.HISTORY_PAGES", 2)
+    monkeypatch.setattr("chaosctl.reports.html.index.OLDER_UNEXPECTED_PAGES", 1)
+    runs = run_with_seeds(5, failing={0, 1, 3})
+
+    def linked():
+        links = re.findall(r'<li><a href="(.*?)"', (RESULTS / "index.html").read_text(encoding="utf-8"))
+        return sorted(runs.index((RESULTS / unquote(link)).parent) for link in links)
+
+    chaosctl("report", "--html")
+    assert linked() == [1, 3, 4]
+    assert f"chaosctl report --html {runs[0]}" in (RESULTS / "index.html").read_text(encoding="utf-8")
+    chaosctl("report", "--html", str(runs[0]))
+    assert linked() == [0, 1, 3, 4]
