@@ -82,7 +82,10 @@ function* clipped(text) {
 
 function* broken(text) {
   if (text.lines.length < 2) return;
-  for (const { 0: word, index } of text.node.data.matchAll(/(?<!\S)\p{L}+(?=[.,:;]?(\s|$))/gu)) {
+  // A path or a command may break anywhere. A number, and the head of a column, may not.
+  const isHead = text.element.closest("thead, .heading");
+  const words = isHead ? /[\p{L}\d]+/gu : /(?<!\S)(\p{L}+|-?\d+)(?=[.,:;]?(\s|$))/gu;
+  for (const { 0: word, index } of text.node.data.matchAll(words)) {
     const tops = new Set(boxesOf(text.node, index, index + word.length).map((box) => box.top));
     if (tops.size > 1) yield ["broken", `${describe(text)}: ${word}`];
   }

@@ -18,7 +18,7 @@ from chaosctl.reports.searches.finished_search import FinishedSearch
 from chaosctl.reports.searches.review_screen import review_screen
 from chaosctl.reports.searches.search_screen import counted
 from chaosctl.reports.searches.sweep_screen import notes_on_groups, threshold_line
-from chaosctl.search.review.document import ReviewDocument
+from chaosctl.search.review.document import ReviewCell, ReviewDocument
 from chaosctl.support.text import printable
 
 
@@ -28,6 +28,15 @@ class RunLink:
 
     text: str
     href: str
+
+
+@dataclass(frozen=True)
+class _ListedCell:
+    """A cell of a review in the list of commands. Without a `page`, the table links to its `id` in that list."""
+
+    id: str
+    cell: ReviewCell
+    page: str
 
 
 def search_page(search: FinishedSearch) -> str:
@@ -54,11 +63,18 @@ def search_page(search: FinishedSearch) -> str:
 
 def review_page(document: ReviewDocument, folder: Path) -> str:
     """Return the page, for the review's `folder`. Also write a page for each cell whose run is recorded there."""
-    runs = [cell["run"] for design in document["designs"] for cell in design["cells"] if cell["run"]]
-    folders = {run: safe_join(folder, *run.split("/")) for run in runs}
-    pages = {run: write_run_page(path, folder).href for run, path in folders.items() if path.is_dir()}
-    commands = review_screen(document, show_all=True).commands
-    return render_template("review.html.j2", screen=review_screen(document, pages=pages), commands=commands)
+    cells = [cell for design in document["designs"] for cell in design["cells"] if cell["file"]]
+    listed = [_ListedCell(f"cell-{number}", cell, _page_of(cell, folder)) for number, cell in enumerate(cells, 1)]
+    links = {each.cell["file"]: each.page or f"#{each.id}" for each in listed}
+    return render_template("review.html.j2", screen=review_screen(document, pages=links), cells=listed)
+
+
+def _page_of(cell: ReviewCell, folder: Path) -> str:
+    """Write the page of a cell's run and return its link, or "" if the run was not recorded."""
+    if not cell["run"]:
+        return ""
+    run = safe_join(folder, *cell["run"].split("/"))
+    return write_run_page(run, folder).href if run.is_dir() else ""
 
 
 def stamp_of_search(search: FinishedSearch) -> str:

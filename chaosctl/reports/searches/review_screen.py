@@ -29,7 +29,7 @@ from chaosctl.support.text import escape_controls, printable
 def review_screen(
     document: ReviewDocument, *, show_all: bool = False, pages: Mapping[str, str] | None = None
 ) -> Screen:
-    """Return the screen. With `show_all`, it has the command of every cell. `pages` has a link for each run folder."""
+    """Return the screen. With `show_all`, it has the command of every cell. `pages` is that of `review_table`."""
     cells = [cell for design in document["designs"] for cell in design["cells"]]
     return Screen(
         headline=_headline(document),

@@ -40,7 +40,7 @@ TRANSACTION_LABELS = {**STORE_LABELS, CONVERGENCE: "partial commit"}
 
 
 def review_table(document: ReviewDocument, pages: Mapping[str, str]) -> Matrix:
-    """Return the table without the harmless faults, unless all are. `pages` has the link for each run folder."""
+    """Return the table without the harmless faults, unless all are. `pages` has the link of each cell, by its file."""
     faults = document["faults"]
     shown = [number for number, fault in enumerate(faults) if not fault["is_harmless"]] or range(len(faults))
     headings = []
@@ -75,7 +75,7 @@ def _row(design: ReviewedDesign, cells: Sequence[ReviewCell], pages: Mapping[str
         printable(design["name"]),
         [Verdict(cell["verdict"]) for cell in cells],
         [downtime, losses, *(line for line in others if any(line.cells))],
-        [pages.get(cell["run"], "") for cell in cells],
+        [pages.get(cell["file"], "") for cell in cells],
     )
 
 

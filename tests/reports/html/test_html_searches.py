@@ -1,14 +1,18 @@
 """The HTML pages of `compare`, `sweep` and `explore`, in a real browser."""
 
 import json
+import re
+from pathlib import Path
 
 import pytest
 from selenium.webdriver.common.by import By
+from selenium.webdriver.common.keys import Keys
 from typer.testing import CliRunner
 
 from chaosctl.cli.app import app
 from chaosctl.reports.html.compare_page import compare_page
 from chaosctl.search.compare.document import as_document
+from tests.cli.commands import chaosctl
 from tests.conftest import SHORT_PAXOS
 from tests.legibility import flaws, screen
 from tests.reports.conftest import CUT_OFF
@@ -26,6 +30,12 @@ workload = { rate = 10, timeout = "500ms" }
 faults = [{ name = "n1-crash", kind = "crash", target = "n1", duration = "30m", per_year = 4 }]
 designs.one.system.pattern = "single"
 designs.three.system.pattern = "quorum-register"
+"""
+
+FAILOVER = """
+system = { pattern = "primary-backup", options = { mode = "synchronous", failover = "automatic" } }
+faults = [{ kind = "crash", target = "primary", at = "1s", duration = "1s" }]
+expect.thresholds = ["downtime < 500ms"]
 """
 
 ALL_METRICS = """
@@ -133,3 +143,33 @@ def test_each_cell_of_a_review_opens_its_run_even_on_a_phone(open_page_of):
         browser.get(link)
         assert browser.find_element(By.CLASS_NAME, "subtitle").text.startswith(pattern)
         assert browser.find_elements(By.CSS_SELECTOR, "nav a")[1].get_attribute("href") == review_url
+
+
+@pytest.mark.conformance
+def test_a_cell_without_a_recorded_run_leads_to_the_command_that_writes_its_page(browser):
+    Path("review.toml").write_text(REVIEW)
+    chaosctl("compare review.toml --workers 1")
+    chaosctl("report --html")
+    browser.get(Path("results/review/latest/review.html").resolve().as_uri())
+    browser.find_elements(By.CSS_SELECTOR, "tbody td a")[1].send_keys(Keys.ENTER)
+    command = browser.find_element(By.CSS_SELECTOR, ":target code").text
+    chaosctl(f"{command.removeprefix('chaosctl ')} --html --results cell")
+    [page] = Path("cell").glob("*/latest/report.html")
+    assert "quorum-register" in page.read_text(encoding="utf-8")
+
+
+@pytest.mark.conformance
+def test_a_sweep_has_one_worst_run_although_its_ranges_overlap(open_page_of):
+    options = ("--seeds", "8", "--workers", "1", "--set", "system.options.failure_timeout=420ms")
+    browser = open_page_of("sweep", *options, experiment=FAILOVER)
+    kept = browser.find_element(By.CSS_SELECTOR, "main li a").text
+    assert re.findall(r"(seed \d+) for downtime", browser.find_element(By.TAG_NAME, "main").text) == [kept]
+
+
+@pytest.mark.conformance
+def test_close_values_and_long_names_of_variants_stay_legible(open_page_of):
+    values = "system.options.failure_timeout=100ms,110ms,150ms,200ms,250ms,300ms,900ms"
+    browser = open_page_of("compare", "--vary", values, "--seeds", "1", "--workers", "1", experiment=FAILOVER)
+    for width in (390, 701, 1280):
+        with screen(browser, width):
+            assert flaws(browser) == []
