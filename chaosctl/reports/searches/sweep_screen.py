@@ -242,11 +242,23 @@ def _worst_value(document: SweepDocument, threshold: SweptThreshold) -> str:
     if (spread := document["metrics"].get(key)) and not threshold["unknown"]:  # That has wider bounds.
         best, _median, last = _best_to_worst(spread)
         for quantile, words in ((last, "at worst"), (best, "at best")):  # A threshold may demand damage.
-            is_as_wide = spread.get("upper_bounds", spread)["max"] >= max(worst.bounds, default=0)
-            if spread[quantile] == worst.value and is_as_wide:
+            if _is_extreme(worst, spread, quantile):
                 return f"{_cell(document, key, quantile, TIMED_OUT_AT_LIMIT)}{place} {words}"
     number = _number(document, worst.metric, threshold["unit"], bounds, is_open=worst.is_lower_bound)
     return f"{number}{place} at worst"
+
+
+def _is_extreme(worst: ThresholdResult, spread: Mapping[str, Any], quantile: str) -> bool:
+    """Return whether a threshold's worst result is the table's "min" or "max", on a side where it has a limit."""
+    limit = worst.max if quantile == "max" else worst.min
+    highest = spread.get("upper_bounds", spread)["max"]
+    if limit is None or highest < max(worst.bounds, default=0):
+        return False
+    if worst.result is Verdict.FAIL or not worst.bounds:
+        return bool(spread[quantile] == worst.value)
+    if quantile == "max":  # A result that has passed was chosen by the end of its range.
+        return bool(highest == worst.bounds[-1])
+    return bool(spread.get("lower_bounds", spread)["min"] == worst.bounds[0])
 
 
 def _worst_region(document: SweepDocument, worst: ThresholdResult) -> str:
