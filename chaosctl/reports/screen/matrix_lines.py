@@ -5,7 +5,8 @@
 hot           ✓ 0.6–1.4 s   ✗ 0.6–1.4 s        11 s      2  62 ms
   writes lost                 10 min         60 min
 
-The last columns say nothing about a fault. If they do not fit, they become a short table of their own:
+The last columns are about a whole design. If the table fits in one block only without some of them, they become
+the rows of a short table below it:
 
            hot    cold
 nodes      2      2
@@ -29,43 +30,58 @@ SIGN_WIDTH = 2
 Column = list[Text]
 """The two parts of a heading, and then a cell for each line of each design."""
 
+Facts = Mapping[tuple[str, str], Sequence[MatrixFact]]
+
 
 def matrix_lines(matrix: Matrix, width: int, symbols: Symbols, styles: Mapping[Verdict | None, str]) -> Iterator[Text]:
     """Yield lines of at most `width` columns, unless a single column is wider."""
-    columns = [_fault_column(matrix, number, symbols, styles) for number in range(len(matrix.headings))]
+    faults = [_fault_column(matrix, number, symbols, styles) for number in range(len(matrix.headings))]
     totals = [PER_YEAR, ""]
     for row in matrix.rows:
         totals += [symbols.spell(line.per_year) for line in (row.lines[0], *row.further_lines)]
-    columns.append(_aligned_right(list(map(Text, totals))))
+    columns = [*faults, _aligned_right(list(map(Text, totals)))]
     facts = [_fact_column(matrix, heading, symbols, styles) for heading in matrix.facts]
 
     labels, name_width = _labels(matrix)
     room = width - name_width
-    facts_below = _facts_by_design(matrix, symbols, styles)
-    if len(_blocks(columns, facts, room)) > 1 and all(line.cell_len <= width for line in facts_below):
-        facts = []
-    blocks = _blocks(columns, facts, room)
-    lowered_facts = [[Text(), *column] for column in facts]
-    with_broken_names = _blocks(list(map(_with_broken_name, columns)), lowered_facts, room)
-    if len(with_broken_names) < len(blocks):
-        blocks = with_broken_names
+    blocks = _fewest_blocks(columns, facts, room)
+    lines_below: list[Text] = []
+    for kept, moved in ((columns, matrix.facts), (faults, {**_sums(matrix), **matrix.facts})):
+        shorter, lines = _fewest_blocks(kept, [], room), _short_table(matrix, moved, symbols, styles)
+        if len(shorter) == 1 < len(blocks) and all(line.cell_len <= width for line in lines):
+            blocks, lines_below = shorter, [Text(), *lines]
 
     yield Text(symbols.spell(matrix.caption))
     for number, block in enumerate(blocks):
         if number:
             yield Text()
         yield from _block_lines(block, labels, name_width)
-    if matrix.facts and not facts:
-        yield Text()
-        yield from facts_below
+    yield from lines_below
 
 
-def _facts_by_design(matrix: Matrix, symbols: Symbols, styles: Mapping[Verdict | None, str]) -> list[Text]:
+def _fewest_blocks(columns: Sequence[Column], facts: list[Column], room: int) -> list[list[Column]]:
+    """Break the names of the faults only if that saves a block."""
+    lowered_facts = [[Text(), *column] for column in facts]
+    with_broken_names = _blocks(list(map(_with_broken_name, columns)), lowered_facts, room)
+    return min(_blocks(columns, facts, room), with_broken_names, key=len)
+
+
+def _sums(matrix: Matrix) -> Facts:
+    """Return each sum of a year that a terminal shows, with its value for each design."""
+    sums_by_row = []
+    for row in matrix.rows:
+        further = {line.label: line.per_year for line in row.further_lines if line.per_year}
+        sums_by_row.append({"downtime": row.lines[0].per_year, **further})
+    labels = dict.fromkeys(chain.from_iterable(sums_by_row))
+    return {(label, PER_YEAR): [MatrixFact(sums.get(label, "")) for sums in sums_by_row] for label in labels}
+
+
+def _short_table(matrix: Matrix, facts: Facts, symbols: Symbols, styles: Mapping[Verdict | None, str]) -> list[Text]:
     """Return the lines of a table with a row for each fact, and a column for each design."""
-    labels = [" ".join(heading).strip() for heading in matrix.facts]
+    labels = [" ".join(heading).strip() for heading in facts]
     columns = []
-    for row, *facts in zip(matrix.rows, *matrix.facts.values(), strict=True):
-        columns.append([Text(row.name), *(_fact_text(fact, symbols, styles) for fact in facts)])
+    for row, *own in zip(matrix.rows, *facts.values(), strict=True):
+        columns.append([Text(row.name), *(_fact_text(fact, symbols, styles) for fact in own)])
     label_width = max((text_width(label + GAP) for label in labels), default=0)
     lines = list(_block_lines(columns, labels, label_width))
     for line in lines:

@@ -116,7 +116,7 @@ def _reasons(designs: Sequence[ReviewedDesign], cells: Sequence[ReviewCell]) -> 
     for cause, alike in grouped(unknown, _cause_and_advice).items():
         by_design = grouped(alike, lambda cell: cell["design"])
         names = [f"{name} under {join_names([cell['fault'] for cell in own])}" for name, own in by_design.items()]
-        yield "Unknown", f"{'; '.join(names)}: {cause}"
+        yield "Unknown", f"There is no verdict for {', or for '.join(names)}. {cause}"
     for design in designs:
         for threshold in (*design["thresholds"], *design["year"]["thresholds"]):
             if threshold["result"] != "pass":

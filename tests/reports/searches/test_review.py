@@ -258,6 +258,14 @@ def test_the_availability_of_a_year_has_its_sign_and_bounds_that_flatter_no_desi
         assert worst * 0.999 <= 1 - shown_low <= worst * 1.1 + 1e-8
 
 
+@pytest.mark.parametrize("count", range(1, 8))
+def test_a_terminal_has_every_value_of_a_design_wherever_its_column_fits(count):
+    document, _texts = draw_review(0, faults=[f"fault{number}" for number in range(count)], kinds=KINDS_OF_CELL[:1])
+    text = screen_text(review_screen(document))
+    assert max(map(text_width, text.splitlines())) <= COLUMNS
+    assert [text.count(value) for value in ("93 min", "20 min", "62 ms")] == [len(DESIGNS)] * 3
+
+
 def test_further_faults_continue_below_and_harmless_ones_become_a_note():
     faults = [f"fault{number}" for number in range(12)]
     document, texts = draw_review(0, faults=faults)

@@ -238,7 +238,7 @@ def test_a_seed_that_may_hide_a_bug_does_not_count_as_one_without(seed_verdict, 
     result = result_once(search, lambda: 2 in search.finished)
 
     assert result["verdict"] == "unknown"
-    assert ("states and 1 seed." in result["why"]) == bool(result["table"]) == is_clean
+    assert ("states and 1 random run." in result["why"]) == bool(result["table"]) == is_clean
     assert ("Its reason." in json.dumps(result["swarm"])) == (seed_verdict != "pass")
 
 
