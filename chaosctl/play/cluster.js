@@ -125,12 +125,12 @@ function drawNodes() {
     for (const element of [node, card]) element.toggleAttribute("hidden", !present.has(name));
   }
   for (const link of $("links").children) link.toggleAttribute("hidden", !(present.has(link.dataset.from) && present.has(link.dataset.to)));
-  for (const { name, roles, status, is_leader, doubt } of picture.nodes) {
+  for (const { name, roles, status, is_leader, in_doubt_for } of picture.nodes) {
     const { node, card } = places.get(name);
     // Whether a node is down or paused comes from the picture alone, so that it agrees with the messages.
     const ofMoves = ["slow", "armed"].filter((each) => frame.faults.some(([, , state, nodes]) => state === each && nodes.includes(name)));
-    const states = new Set([is_leader && "leader", doubt && "in-doubt", status !== "running" && status, ...ofMoves].filter(Boolean));
-    const words = [...states].map((state) => ({ "in-doubt": `in doubt for ${doubt}`, armed: "will crash" })[state] ?? state).join(", ");
+    const states = new Set([is_leader && "leader", in_doubt_for && "in-doubt", status !== "running" && status, ...ofMoves].filter(Boolean));
+    const words = [...states].map((state) => ({ "in-doubt": `in doubt for ${in_doubt_for}`, armed: "will crash" })[state] ?? state).join(", ");
     set(node, { class: ["node", ...states].join(" "), "aria-pressed": chosen.has(name), "aria-label": `${name} ${words}`.trim() });
     set(node, { tabindex: frame.is_over ? -1 : 0 });
     set(card, { class: ["card", ...states].join(" ") });

@@ -25,11 +25,11 @@ from chaosctl.reports.sequence.words import words_for
 from chaosctl.runner.plan import Plan
 from chaosctl.support.units import NS_PER_MS
 
-DOUBT_CHECK = "no-in-doubt-transactions"
+IN_DOUBT_CHECK = "no-in-doubt-transactions"
 """By naming this check, a pattern declares that its participants wait for a decision after their event `prepared`."""
 
 # These times are for a local network. They grow with the timeouts on a slow one.
-USUAL_DOUBT_NS = 100 * NS_PER_MS
+USUAL_IN_DOUBT_NS = 100 * NS_PER_MS
 """Every participant is in doubt for a round trip, so the picture shows only a doubt that lasts longer than this."""
 SAME_MOMENT_NS = 2 * NS_PER_MS
 """Nodes that take the same step within this time share a line of the timeline."""
@@ -51,7 +51,7 @@ class FollowedEvents:
         self._first_moves = first_moves
         self.timeline = TimelineEvents(plan, info)
         self.cells = ReportedCells(info)
-        self.doubts = DoubtTracker(plan, info)
+        self.in_doubt = InDoubtTracker(plan, info)
         self._nodes = info.nodes
         self._events: list[EventRow] = []
         self._followed_count = 0
@@ -81,7 +81,7 @@ class FollowedEvents:
             follows_player = first_send_ns is not None and row.time >= first_send_ns
             self.cells.follow(row)
             self.timeline.follow(row, is_of_interest=is_unusual or follows_player)
-            self.doubts.follow(row)
+            self.in_doubt.follow(row)
         self._events = rows.events
         self._followed_count = end
         self._now_ns = now_ns
@@ -175,9 +175,9 @@ class ReportedCells:
             if change.value and change.transaction:
                 self._shown_transaction[row.node] = change.transaction
 
-    def items_of(self, node: str, doubt: "LongDoubt | None") -> list[Item]:
+    def items_of(self, node: str, in_doubt: "LongInDoubt | None") -> list[Item]:
         """Return the node's cells, with the transaction about which it is in doubt, or else with its latest one."""
-        transaction = transaction_of(doubt.gid) if doubt else self._shown_transaction.get(node)
+        transaction = transaction_of(in_doubt.gid) if in_doubt else self._shown_transaction.get(node)
         cells = dict(self._texts[node, ""])
         if transaction:
             for name, text in self._texts[node, transaction].items():
@@ -187,27 +187,27 @@ class ReportedCells:
         return [plain_item(column, cells[column]) for column in columns if cells.get(column)]
 
 
-class LongDoubt(NamedTuple):
+class LongInDoubt(NamedTuple):
     """A transaction that a node has prepared, and for whose decision it has waited unusually long."""
 
     gid: str
     waited_ns: int
 
 
-class DoubtTracker:
+class InDoubtTracker:
     """Keeps the events of the transactions about which a node may be in doubt."""
 
     def __init__(self, plan: Plan, info: RunInfo) -> None:
         self._info = info
-        self._can_doubt = DOUBT_CHECK in plan.subject.check_names
-        self._usual_ns = USUAL_DOUBT_NS * plan.subject.timeouts.factor
+        self._can_be_in_doubt = IN_DOUBT_CHECK in plan.subject.check_names
+        self._usual_ns = USUAL_IN_DOUBT_NS * plan.subject.timeouts.factor
         self._events: list[EventRow] = []
 
     def follow(self, row: EventRow) -> None:
-        if self._can_doubt and work_id(self._info, row.fields):
+        if self._can_be_in_doubt and work_id(self._info, row.fields):
             self._events.append(row)
 
-    def longest_by_node(self, now_ns: int) -> dict[str, LongDoubt]:
+    def longest_by_node(self, now_ns: int) -> dict[str, LongInDoubt]:
         prepares = []
         with suppress(MalformedEventError):  # The checks report it.
             branches = branches_of(Recording(self._info, events=self._events))
@@ -216,11 +216,11 @@ class DoubtTracker:
         open_gids = {prepare.gid for prepare in prepares}
         self._events = [row for row in self._events if row.fields.get("gid") in open_gids]
 
-        doubts = {}
+        longest = {}
         for prepare in sorted(prepares, key=attrgetter("time"), reverse=True):  # The oldest comes last, and stays.
             if now_ns - prepare.time > self._usual_ns:
-                doubts[prepare.node] = LongDoubt(prepare.gid, now_ns - prepare.time)
-        return doubts
+                longest[prepare.node] = LongInDoubt(prepare.gid, now_ns - prepare.time)
+        return longest
 
 
 def _cell_text(change: CellChange) -> str:

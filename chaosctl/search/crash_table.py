@@ -82,7 +82,7 @@ def _row(step: CrashStep, walkthrough: Walkthrough, recording: Recording) -> Cra
 
 def _nodes_in_doubt(recording: Recording, time_ns: int) -> Iterator[str]:
     for branch in branches_of(recording):
-        for prepare, outcome in branch.doubts():
+        for prepare, outcome in branch.in_doubt_periods():
             is_resolved = outcome is not None and outcome.time < time_ns
             if prepare.time < time_ns and not is_resolved:
                 yield branch.node

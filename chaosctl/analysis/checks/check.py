@@ -131,8 +131,8 @@ def untested_if_disk_lost(recording: Recording, finding: CheckResult) -> CheckRe
     nodes = nodes_with_disk_loss(recording)
     if not nodes:
         return finding
-    doubt = f"But the disk of {', '.join(sorted(nodes))} lost data."
-    return untested(finding.claim, **finding.counts).with_detail(finding.detail, doubt).with_advice(KEEP_DISK_ADVICE)
+    caveat = f"But the disk of {', '.join(sorted(nodes))} lost data."
+    return untested(finding.claim, **finding.counts).with_detail(finding.detail, caveat).with_advice(KEEP_DISK_ADVICE)
 
 
 def final_window_ns(recording: Recording) -> int:

@@ -5,14 +5,14 @@ the failure does not happen, and the *control runs* of a simulation show that (`
 that has none, because it ran in real time, was long or had many faults, has only suspects.
 
 A real program cannot be repeated exactly. There, each *case* of damage happened between the last sign that all was
-well and the first sign that it was not. A fault that was active in that time has *met* the case, and is its cause if no
-other fault or step has:
+well and the first sign that it was not. A fault that was active in that time is *concurrent* with the case, and is its
+cause if no other fault or step is:
 
     write 7     partition     read 7     crash     read nothing     power cut     final read: nothing
                 earlier            |---- cause ----|
 
-If several faults have met a case, they are suspects. If none has, the last one before it is a suspect, because its
-effect may show late. If a finding names the requests that conflict, only the faults of their time have met it.
+If several faults are concurrent with a case, they are suspects. If none is, the last one before it is a suspect,
+because its effect may show late. If a finding names the requests that conflict, only the faults of their time count.
 
 That is still evidence by time, so a report says only where the damage first showed (`onset.py`).
 """
@@ -62,7 +62,7 @@ class Case(NamedTuple):
 
     suspects: Faults
     """The faults that may have done it. There are none if it came before all faults."""
-    met: Faults = ()
+    concurrent: Faults = ()
     seen_ns: int | None = None
     """When it was seen, or None if the run shows no such moment, as for an outage."""
 
@@ -129,11 +129,11 @@ def with_blamed_fault(result: CheckResult, recording: Recording) -> CheckResult:
     if not (is_about_data and result.evidence and recording.info.has_real_programs):
         return result
     case = cited_case(result, recording)
-    if are_one_cause(recording, case.met):
+    if are_one_cause(recording, case.concurrent):
         first, *others = result.evidence
-        result = replace(result, evidence=[replace(first, faults=(case.met[-1].row.occurrence,)), *others])
-        when = f"after {describe_fault(case.met[-1], recording)}"
-    elif case.met or case.seen_ns is None or result.conflict_ns or not Phases.of(recording).faults:
+        result = replace(result, evidence=[replace(first, faults=(case.concurrent[-1].row.occurrence,)), *others])
+        when = f"after {describe_fault(case.concurrent[-1], recording)}"
+    elif case.concurrent or case.seen_ns is None or result.conflict_ns or not Phases.of(recording).faults:
         return result
     elif last_restart_before(recording, case.seen_ns):
         when = "after the last restart"
@@ -193,7 +193,7 @@ def _blame_by_controls(faults: Faults, results: list[tuple[ControlRun, Verdict |
 
 def _blame_by_cases(findings: list[CheckResult], recording: Recording) -> Blame:
     cases = [case for finding in findings for case in _cases_of(finding, recording)]
-    causes = _in_order(*(case.met for case in cases if are_one_cause(recording, case.met)))
+    causes = _in_order(*(case.concurrent for case in cases if are_one_cause(recording, case.concurrent)))
     suspects = _in_order(*(case.suspects for case in cases), without=causes)
     seen_ns = max((case.seen_ns or END_OF_TIME for case in cases), default=-1)
     return Blame(causes, suspects, _in_order(active_faults(recording, 0, seen_ns), without=causes + suspects))
@@ -255,7 +255,7 @@ def _miss_among(calls: list[Call], finding: CheckResult, recording: Recording, s
 
 
 def _case_of_miss(miss: Miss) -> Case:
-    return Case(miss.candidates, miss.met, miss.read.ended_ns)
+    return Case(miss.candidates, miss.concurrent, miss.read.ended_ns)
 
 
 def _case_between(since_ns: int, seen_ns: int | None, recording: Recording) -> Case:
@@ -265,15 +265,15 @@ def _case_between(since_ns: int, seen_ns: int | None, recording: Recording) -> C
         return Case((), seen_ns=seen_ns)
     # A stepwise run reads the data back after each step, so the steps before the last one have left it intact.
     suspects = candidates_between(recording, seen_ns if recorded_steps(recording) else since_ns, seen_ns)
-    met = tuple(fault for fault in active_faults(recording, since_ns, seen_ns) if fault in suspects)
-    return Case(suspects, met, seen_ns)
+    concurrent = tuple(fault for fault in active_faults(recording, since_ns, seen_ns) if fault in suspects)
+    return Case(suspects, concurrent, seen_ns)
 
 
 def _case_of_conflict(finding: CheckResult, recording: Recording) -> Case | None:
     if finding.conflict_ns is None:
         return None
-    met = active_faults(recording, *finding.conflict_ns)
-    return Case(met, met, _cited_answer_ns(finding, recording))
+    concurrent = active_faults(recording, *finding.conflict_ns)
+    return Case(concurrent, concurrent, _cited_answer_ns(finding, recording))
 
 
 def _case_of_exit(finding: CheckResult, recording: Recording) -> Case | None:

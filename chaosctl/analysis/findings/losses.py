@@ -7,7 +7,7 @@ does not show that, because another node still has the write:
                           stale                 |----- lost in here ------|
 
 The faults of that time are the *candidates*. If no fault was active, the last one is the candidate, because its effect
-may show late. `blame.py` calls a fault the cause only if it has *met* the write.
+may show late. `blame.py` calls a fault the cause only if it is *concurrent* with the loss.
 """
 
 from bisect import bisect_right
@@ -32,7 +32,7 @@ class Miss(NamedTuple):
     write: Call
     read: Call
     candidates: tuple[FaultPeriod, ...]
-    met: tuple[FaultPeriod, ...]
+    concurrent: tuple[FaultPeriod, ...]
     """The faults that had not healed when the write began, and that the write is not known to have survived."""
 
 
@@ -248,9 +248,9 @@ def _not_survived(recording: Recording, streak: _Streak, proof: Call) -> tuple[F
     faults = active_faults(recording, streak.everywhere_ns, proof.ended_ns)
     read_after = [fault for fault in faults if fault.end_ns < streak.since_ns]
     survived = [fault for fault in read_after if _is_step_over(recording, fault, proof.ended_ns)]
-    met = tuple(fault for fault in faults if fault not in survived)
-    was_missing_before = all(streak.misses[0].call.ended_ns < fault.start_ns for fault in met)
-    return () if was_missing_before else met
+    concurrent = tuple(fault for fault in faults if fault not in survived)
+    was_missing_before = all(streak.misses[0].call.ended_ns < fault.start_ns for fault in concurrent)
+    return () if was_missing_before else concurrent
 
 
 @cached_per_recording

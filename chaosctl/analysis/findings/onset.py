@@ -34,7 +34,7 @@ class Onset(NamedTuple):
     needs_no_fault: bool = False
     """Whether the recording proves that."""
     is_conflict_without_fault: bool = False
-    """Whether the requests that conflict met no fault. One may still have come before them, or before the evidence."""
+    """Whether the requests that conflict overlap no fault. One may still precede them or the evidence."""
 
 
 def onset_of(finding: CheckResult, recording: Recording) -> Onset:
@@ -48,9 +48,9 @@ def onset_of(finding: CheckResult, recording: Recording) -> Onset:
     if shown_ns is not None and not active_faults(recording, 0, shown_ns):
         return Onset(shown_ns, needs_no_fault=_is_proven_when_shown(finding, recording))
 
-    is_without_fault = finding.conflict_ns is not None and not case.met
+    is_without_fault = finding.conflict_ns is not None and not case.concurrent
     if shown_ns is None:
-        faults = case.met if are_one_cause(recording, case.met) else ()
+        faults = case.concurrent if are_one_cause(recording, case.concurrent) else ()
     else:
         faults = _faults_before(shown_ns, case, recording)
     return Onset(shown_ns, faults, is_conflict_without_fault=is_without_fault)
@@ -81,10 +81,10 @@ def _is_proven_when_shown(finding: CheckResult, recording: Recording) -> bool:
 
 
 def _faults_before(shown_ns: int, case: Case, recording: Recording) -> Faults:
-    """Return the faults that met the case, if they can be named together, and otherwise the last fault or step."""
-    met = tuple(fault for fault in case.met if fault.start_ns <= shown_ns)
-    if met and (are_one_cause(recording, met) or not recorded_steps(recording)):
-        return met
+    """Return the concurrent faults, if they can be named together, and otherwise the last fault or step."""
+    concurrent = tuple(fault for fault in case.concurrent if fault.start_ns <= shown_ns)
+    if concurrent and (are_one_cause(recording, concurrent) or not recorded_steps(recording)):
+        return concurrent
     return tuple(fault for fault in candidates_between(recording, shown_ns, shown_ns) if fault.start_ns <= shown_ns)
 
 
@@ -98,8 +98,8 @@ def _outage_ns(finding: CheckResult, case: Case, recording: Recording) -> int:
         failing_ns = min(_failing_since_ns(operation, outages[0], recording) for operation in outages[0].unserved)
         is_before_faults = failing_ns < outages[0].since_ns and not active_faults(recording, 0, failing_ns)
         return failing_ns if is_before_faults else outages[0].since_ns
-    if case.met:
-        return case.met[-1].start_ns
+    if case.concurrent:
+        return case.concurrent[-1].start_ns
     return min(violated_by_ns(finding), last_event_ns(recording))
 
 

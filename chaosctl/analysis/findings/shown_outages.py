@@ -28,7 +28,7 @@ from chaosctl.recording.recording import Recording, cached_per_recording
 from chaosctl.recording.spans import Span
 from chaosctl.support.units import END_OF_TIME, NS_PER_S
 
-MIN_UNTOLD_SHARE = 1 / 3
+MIN_UNREPORTED_SHARE = 1 / 3
 """An outage of some clients is listed if more than this share of its unserved operations is in no other line."""
 
 
@@ -67,12 +67,12 @@ def outages_of_some_clients(recording: Recording) -> list[ListedOutage]:
     if not outages.troubled_homes:
         return []
     listed = []
-    told: set[int] = set()  # The unserved operations that some line covers.
+    reported: set[int] = set()  # The unserved operations that some line covers.
     for outage in outages.of_system:
         if outage.seconds:
-            told.update(call.invoked.index for call in outage.missed)
+            reported.update(call.invoked.index for call in outage.missed)
     for period in degraded_periods(recording):
-        told.update(call.invoked.index for call in period.unserved)
+        reported.update(call.invoked.index for call in period.unserved)
 
     groups = [(side.homes, outages.of_side(side)) for side in demand_of(recording).phases.sides]
     for home in sorted(outages.homes & outages.troubled_homes):
@@ -81,9 +81,9 @@ def outages_of_some_clients(recording: Recording) -> list[ListedOutage]:
     for homes, of_group in groups:
         for outage in notable_outages(of_group):
             missed = {call.invoked.index for call in outage.missed}
-            if len(missed - told) > MIN_UNTOLD_SHARE * len(missed):
+            if len(missed - reported) > MIN_UNREPORTED_SHARE * len(missed):
                 listed.append(_listed(recording, outage, homes))
-                told |= missed
+                reported |= missed
     return listed
 
 

@@ -103,7 +103,7 @@ def suspects_of_evidence(finding: CheckResult, recording: Recording) -> list[Ran
 
 def _ranked(faults: Iterable[FaultPeriod], finding: CheckResult, recording: Recording) -> list[RankedFault]:
     case = cited_case(finding, recording)
-    concurrent = {fault.row.occurrence for fault in (*case.suspects, *case.met)}
+    concurrent = {fault.row.occurrence for fault in (*case.suspects, *case.concurrent)}
     cited = {*chain.from_iterable(piece.faults for piece in finding.evidence)}
     cited_nodes = _cited_nodes(finding, recording)
     moments_ns = [piece.time_ns for piece in finding.evidence if piece.time_ns is not None]

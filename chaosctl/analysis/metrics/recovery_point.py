@@ -160,20 +160,20 @@ class _WriteHistory:
         self.phases = Phases.of(recording)
         self.lost = visibility.lost
         self.missed = visibility.lost | visibility.unverified | visibility.pending
-        doubtful = visibility.lost | visibility.perhaps_lost
+        suspected = visibility.lost | visibility.perhaps_lost
         writes = sorted(visibility.writes, key=_sent_ns)
         acknowledged = [write for write in writes if write.call.outcome == "ok"]
 
-        self.doubtful = [write for write in acknowledged if write in doubtful]
+        self.suspected = [write for write in acknowledged if write in suspected]
         """Those that are lost, or may be."""
-        self.others = [write for write in acknowledged if write not in doubtful]
+        self.others = [write for write in acknowledged if write not in suspected]
         self.survivors = self._shown_after_loss(self.others) if visibility.may_hide_losses else self.others
         self.survivors_by_home = grouped(self.survivors, attrgetter("call.home"))
         self.failures_by_home = grouped([each for each in writes if not each.call.has_result], attrgetter("call.home"))
 
     def _shown_after_loss(self, writes: Sequence[Write]) -> list[Write]:
         """Return the writes that a read still returned when they would have been lost. Others were overwritten."""
-        losing_until_ns = {write.call.node: write.call.ended_ns for write in self.doubtful}
+        losing_until_ns = {write.call.node: write.call.ended_ns for write in self.suspected}
         shown_ns: defaultdict[tuple[Hashable, Hashable], int] = defaultdict(int)
         for read in visibility_of(self.recording).reads:
             read_ns = END_OF_TIME if read.call.invoked.final else read.call.sent_ns
@@ -189,9 +189,9 @@ class _WriteHistory:
         return spans[index][0] if index < len(spans) else END_OF_TIME
 
     def incidents(self) -> list[list[Write]]:
-        """Return the doubtful writes, split where one fault's losses end and those of another begin."""
-        incidents = [self.doubtful[:1]] if self.doubtful else []
-        for earlier, write in pairwise(self.doubtful):
+        """Return the suspected writes, split where one fault's losses end and those of another begin."""
+        incidents = [self.suspected[:1]] if self.suspected else []
+        for earlier, write in pairwise(self.suspected):
             is_other_fault = self._fault_ns(write) != self._fault_ns(incidents[-1][0])
             # In a split brain, the writes of the other side survive all the time, so only these clients count.
             homes = earlier.call.home, write.call.home
@@ -250,7 +250,7 @@ class _WriteHistory:
             next_survivor_ns = _next_end_ns(self.survivors_by_home[home], last)
             ends_ns.append(min(next_survivor_ns, _next_end_ns(self.failures_by_home[home], last)))
 
-        # The writes beside lost ones are doubtful only as a part of their streak, which a crash ends.
+        # The writes next to lost ones are suspected only as a part of their streak, which a crash ends.
         missed = [write for write in incident if write in self.missed] or incident
         crashes_ns = []
         for node in {write.call.node for write in missed}:

@@ -79,17 +79,17 @@ class InDoubtTime(Metric):
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the longest time overall, per phase and per node; nothing if no transaction was prepared."""
-        by_node = doubts_by_node(observed)
-        all_doubts = list(chain.from_iterable(by_node.values()))
-        if not all_doubts:
+        by_node = in_doubt_intervals_by_node(observed)
+        all_intervals = list(chain.from_iterable(by_node.values()))
+        if not all_intervals:
             return []
 
-        values = [longest_duration(observed, all_doubts, total=_total_seconds(all_doubts))]
+        values = [longest_duration(observed, all_intervals, total=_total_seconds(all_intervals))]
         for phase in (BEFORE, FAULTS, AFTER):
             if observed.phases.spans(phase):
-                values.append(longest_duration(observed, all_doubts, phase=phase))
-        for node, doubts in sorted(by_node.items()):
-            values.append(longest_duration(observed, doubts, node=node, total=_total_seconds(doubts)))
+                values.append(longest_duration(observed, all_intervals, phase=phase))
+        for node, intervals in sorted(by_node.items()):
+            values.append(longest_duration(observed, intervals, node=node, total=_total_seconds(intervals)))
         return values
 
 
@@ -217,13 +217,13 @@ class DeadLetters(Metric):
         return [MeasuredValue(len(dead_at_end), samples=len(stored_messages), extra={"ever": len(ever_dead)})]
 
 
-def doubts_by_node(observed: Observed) -> dict[str, list[Interval]]:
+def in_doubt_intervals_by_node(observed: Observed) -> dict[str, list[Interval]]:
     """Return the times in which each participant was in doubt."""
-    doubts: defaultdict[str, list[Interval]] = defaultdict(list)
+    intervals: defaultdict[str, list[Interval]] = defaultdict(list)
     for branch in branches_of(observed.recording):
-        for prepare, outcome in branch.doubts():
-            doubts[branch.node].append(observed.interval(prepare.time, outcome.time if outcome else None))
-    return doubts
+        for prepare, outcome in branch.in_doubt_periods():
+            intervals[branch.node].append(observed.interval(prepare.time, outcome.time if outcome else None))
+    return intervals
 
 
 def _total_seconds(intervals: list[Interval]) -> float:

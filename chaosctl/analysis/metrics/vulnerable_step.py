@@ -18,7 +18,7 @@ from typing import NamedTuple
 from chaosctl.analysis.facts.run.phases import FaultPeriod
 from chaosctl.analysis.facts.transactions.transactions import transactions_of
 from chaosctl.analysis.metrics.metric import Interval, Observed
-from chaosctl.analysis.metrics.transactions import doubts_by_node
+from chaosctl.analysis.metrics.transactions import in_doubt_intervals_by_node
 from chaosctl.analysis.metrics.transfers import partial_commit_intervals
 from chaosctl.experiment.targets import RandomOf, target_entries
 from chaosctl.experiment.values import TomlTable, toml_text
@@ -89,8 +89,8 @@ def _waits(step: VulnerableStep, observed: Observed) -> list[Interval]:
     if step.metric == "convergence-time":
         return partial_commit_intervals(observed)
     waits = []
-    for doubts in doubts_by_node(observed).values():
-        waits += doubts
+    for intervals in in_doubt_intervals_by_node(observed).values():
+        waits += intervals
     return waits
 
 

@@ -198,7 +198,7 @@ def _other_violation(name: str, result: CheckResult, recording: Recording) -> Ch
 
 
 def _keys_with_loss(visibility: Visibility) -> set[Hashable]:
-    return {write.key for write in visibility.lost | visibility.beside_lost}
+    return {write.key for write in visibility.lost | visibility.adjacent_to_lost}
 
 
 def _history_without_loss(recording: Recording) -> list[Operation]:
@@ -275,5 +275,6 @@ def _allowed_stop_before(result: CheckResult, recording: Recording) -> FaultPeri
 def _in_doubt(result: CheckResult, stop: FaultPeriod, recording: Recording) -> CheckResult:
     """Return a failure as unknown, because the run cannot tell whether it follows from a stop that may lose data."""
     why = f'The fault "{stop.row.name}" may lose data, because {_why_may_lose(stop, recording)}.'
-    doubt = untested(why, Evidence(result.why)).with_advice("To check the data, remove that fault or the promise.")
-    return replace(doubt, rank=result.rank, anomaly=result.anomaly)
+    advice = "To check the data, remove that fault or the promise."
+    inconclusive = untested(why, Evidence(result.why)).with_advice(advice)
+    return replace(inconclusive, rank=result.rank, anomaly=result.anomaly)

@@ -130,9 +130,9 @@ def _is_announced(commit: UsualMessage, calls: list[UsualMessage], request: Know
     position = request.messages.index
     before = {each.dest for each in calls if position(each) < position(commit)}
     after = {each.dest for each in calls if position(each) > position(commit)}
-    is_told_outcome = not before.isdisjoint(after)
+    receives_outcome = not before.isdisjoint(after)
     may_check_back = any((callee, commit.source) in warm_up.links for callee in before)
-    return is_told_outcome or may_check_back
+    return receives_outcome or may_check_back
 
 
 def _calls(request: RequestMessages, tested_links: set[tuple[str, str]]) -> Iterator[PlannedTrial]:

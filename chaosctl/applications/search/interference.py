@@ -21,7 +21,7 @@ from chaosctl.applications.search.bookkeeping import Bookkeeper
 from chaosctl.applications.search.pool import WorkerPool
 from chaosctl.applications.search.protocol import ReadyForTrials
 from chaosctl.applications.search.schedule import TrialSchedule
-from chaosctl.applications.search.sharing import Shares
+from chaosctl.applications.search.sharing import SharedResource
 from chaosctl.applications.search.worker import Duty, Worker
 from chaosctl.runner.result import Failed
 
@@ -72,17 +72,17 @@ class InterferenceGuard:
 
     # The three signs.
 
-    def note_sharing(self, shares: Shares) -> None:
+    def note_sharing(self, shared: SharedResource) -> None:
         """React to the report that instances share a file or a port.
 
         If the application cannot run twice for that reason, the search goes on with fewer instances. If a shared file
         is only written and never read, the trials of the plan still count, and only repetitions of suspects are taken
         back.
         """
-        since_s = time.monotonic() - shares.within_s
-        self._record.shared_file = self._record.shared_file or shares.file
-        if shares.why_not_twice:
-            self._scale_down(self._pool.workers, since_s, shares.why_not_twice)
+        since_s = time.monotonic() - shared.within_s
+        self._record.shared_file = self._record.shared_file or shared.file
+        if shared.why_not_parallel:
+            self._scale_down(self._pool.workers, since_s, shared.why_not_parallel)
         else:
             repeaters = [worker for worker in self._pool.workers if worker.duty is Duty.REPEAT]
             self._take_back_results(repeaters, since_s)

@@ -24,7 +24,7 @@ import msgspec
 from chaosctl.applications.experiment.trials import TrialTable
 from chaosctl.applications.oracle.verdict.causes import Suspect
 from chaosctl.applications.records.warm_up import WarmUp
-from chaosctl.applications.search.sharing import Shares
+from chaosctl.applications.search.sharing import SharedResource
 from chaosctl.experiment.toml.parsing import read_file
 from chaosctl.runner.result import Failed
 
@@ -133,7 +133,9 @@ class TrialDone(msgspec.Struct, frozen=True, kw_only=True, tag=True):
 
 
 Order = RunTrial | Finish
-Report = InstanceStarted | CurrentActivity | Warned | ScenarioPassed | ReadyForTrials | Shares | TrialDone | Failed
+Report = (
+    InstanceStarted | CurrentActivity | Warned | ScenarioPassed | ReadyForTrials | SharedResource | TrialDone | Failed
+)
 
 
 class InstanceEnded(msgspec.Struct, frozen=True, tag=True):

@@ -119,7 +119,7 @@ class Deletions:
         """Note that a fault has begun or ended."""
         self._counts_at_changes.append(len(self._deleted))
 
-    def doubt_stock(self) -> None:
+    def mark_stock_unconfirmed(self) -> None:
         """Delete none of the keys in stock until a read has found it, because a fault may have lost it."""
         self._unconfirmed.update(self._stock)
         self._stock.clear()
@@ -143,7 +143,7 @@ class Deletions:
         return None
 
     def take_key_to_confirm(self) -> int | None:
-        """Return a key that waits for a read since the last `doubt_stock`, each only once."""
+        """Return a key that waits for a read since the last `mark_stock_unconfirmed`, each only once."""
         return self._due_reads.pop() if self._due_reads else None
 
     def take_unread(self) -> list[int]:

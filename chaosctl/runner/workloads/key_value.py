@@ -341,7 +341,7 @@ class KeyValueAroundFaults(AroundFaults):
         super().saw_fault(is_start=is_start)
         self.workload.deletions.saw_change()
         if self.workload.part(Messaging).is_over_http:
-            self.workload.deletions.doubt_stock()
+            self.workload.deletions.mark_stock_unconfirmed()
 
 
 class KeyValueMessaging(Messaging):

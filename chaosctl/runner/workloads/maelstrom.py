@@ -319,7 +319,7 @@ class GSetAroundFaults(CommutativeAroundFaults):
     def saw_fault(self, *, is_start: bool) -> None:
         super().saw_fault(is_start=is_start)
         if self.workload.part(Messaging).is_over_http:
-            self.workload.deletions.doubt_stock()
+            self.workload.deletions.mark_stock_unconfirmed()
 
 
 class Broadcast(Commutative):

@@ -46,7 +46,7 @@ class CellOutcome:
         self._start_ns = self.faults[0].start_ns if self.faults else to_ns(schedule.start_s)
         until_ns = self._start_ns + to_ns(schedule.length_s - schedule.timeout_s)
         # The real repair falls at another point of each timeout, so the recovery can differ by a whole one.
-        self._recovery_doubt_s = schedule.timers.longest_timeout_s if schedule.skipped_s else 0
+        self._recovery_error_s = schedule.timers.longest_timeout_s if schedule.skipped_s else 0
         self.window = SteadyWindow(run.recording, max(self._start_ns, until_ns - to_ns(schedule.window_s)), until_ns)
 
     @cached_property
@@ -115,8 +115,8 @@ class CellOutcome:
             low_s, high_s = outage.proven_s, math.inf if outage.is_open else outage.gap_s
             if self._added_s and self.window.is_filled_by(outage):
                 recovery_s = max(0, (outage.at_least[1] - self._start_ns) / NS_PER_S - self.schedule.length_s)
-                low_s += self._added_s - min(recovery_s, self._recovery_doubt_s)
-                high_s += self._added_s + self._recovery_doubt_s
+                low_s += self._added_s - min(recovery_s, self._recovery_error_s)
+                high_s += self._added_s + self._recovery_error_s
             lows_s.append(low_s)
             highs_s.append(high_s)
         return self._proven(max(lows_s), max(highs_s, default=math.inf))
@@ -172,7 +172,7 @@ class CellOutcome:
         """The failed requests, divided by those of a minute. Those before the fault may have waited for a leader."""
         calls = [call for call in workload_calls(self.recording) if call.ended_ns > self._start_ns]
         failed_s = sum(self._weight(call.due_ns) for call in calls if not call.is_in_time) / self.schedule.design.rate
-        error_s = self._added_s * self.window.failing_share_error + self._recovery_doubt_s * self.window.failing_share
+        error_s = self._added_s * self.window.failing_share_error + self._recovery_error_s * self.window.failing_share
         return self._proven(max(0, failed_s - error_s) / S_PER_MINUTE, (failed_s + error_s) / S_PER_MINUTE)
 
     @cached_property

@@ -1,4 +1,4 @@
-"""Chooses the run that stands for one seed of a cell: it aims the fault, calls the operator, and resolves doubts."""
+"""Chooses the run that stands for one seed of a cell: it aims the fault, calls the operator, and narrows bounds."""
 
 import math
 from dataclasses import replace
@@ -57,7 +57,7 @@ def run_of(schedule: CellSchedule) -> tuple[CellOutcome | None, Ruling]:
 
 
 def _is_too_thin(outcome: CellOutcome) -> bool:
-    """Return whether the full rate may resolve a doubt, because it narrows all bounds."""
+    """Return whether the full rate may decide an unknown result, because it narrows all bounds."""
     is_unknown = worst_ruling(rulings_of(outcome)).result == Verdict.UNKNOWN
     return is_unknown and outcome.schedule.is_thin and outcome.is_conclusive
 

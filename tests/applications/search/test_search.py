@@ -27,7 +27,7 @@ from chaosctl.applications.search.protocol import (
     ScenarioPassed,
     TrialDone,
 )
-from chaosctl.applications.search.sharing import Shares
+from chaosctl.applications.search.sharing import SharedResource
 from chaosctl.runner.result import Failed
 from chaosctl.search.explore import ExploreOptions
 from chaosctl.support.errors import RunError
@@ -74,7 +74,7 @@ class FakeInstance:
         self.trials.append(step.name)
         is_unrecoverable = chance.random() < self.machine.wreck_rate
         if step.name == self.machine.sharing_trial:
-            self.listener(Shares(file="file", why_not_twice=self.machine.why_not_twice, within_s=0))
+            self.listener(SharedResource(file="file", why_not_parallel=self.machine.why_not_parallel, within_s=0))
         self.steps += [Finish()] * is_unrecoverable
         return self.listener(
             TrialDone(suspects=suspects_in(step.name), is_serialized=False, is_unrecoverable=is_unrecoverable)
@@ -109,7 +109,7 @@ class FakeMachine:
         self.chance = chance = random.Random(seed)
         self.failure_rate = chance.choice([0, 0, 0.01, 0.05, 0.5])
         self.wreck_rate, self.sharing_trial = chance.choice([0, 0.1, 1]), chance.choice(["", "", "t2", "t19"])
-        self.why_not_twice = chance.choice(["", "all would share a file"])
+        self.why_not_parallel = chance.choice(["", "all would share a file"])
         self.instances, self.turns, self.log = [], 0, []
 
     def start(self, _job, listener):
@@ -163,7 +163,7 @@ def test_a_search_ends_and_counts_each_trial_once(workers, limit):
         run_search(machine, disk, workers=workers, limit=limit)
         trials, repeated = counted(machine, disk), counted(machine, disk, repeats=True)
         assert len(dict(trials)) == len(trials) <= (limit or len(PLAN)), seed
-        alone = repeated + trials if machine.why_not_twice else repeated
+        alone = repeated + trials if machine.why_not_parallel else repeated
         assert not any(instance.ran_concurrently for name, instance in alone if name == machine.sharing_trial), seed
         if not machine.failure_rate:
             assert len(trials) == (limit or len(PLAN)), seed
@@ -191,7 +191,7 @@ def test_each_name_to_review_is_repeated_once_and_after_the_plan(workers, monkey
 def test_a_suspect_is_printed_and_then_confirmed_before_any_other_trial(workers):
     for seed in range(15):
         machine = FakeMachine(seed)
-        machine.failure_rate, machine.why_not_twice = 0, ""
+        machine.failure_rate, machine.why_not_parallel = 0, ""
         run_search(machine, FakeDisk(), workers=workers)
         assert machine.log.count("New suspect") == len(BUGS), seed
         for position, line in enumerate(machine.log):

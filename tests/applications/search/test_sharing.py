@@ -60,9 +60,9 @@ def test_only_a_file_that_is_read_keeps_a_second_instance_from_running(use, is_s
         return watcher.look(tmp_path / "run", must_scan=True)
 
     first = look_after(append)
-    assert (first.file, first.why_not_twice) == (str(file), "")
+    assert (first.file, first.why_not_parallel) == (str(file), "")
     second = look_after(use)
-    assert bool(second and second.why_not_twice) == is_state
+    assert bool(second and second.why_not_parallel) == is_state
 
 
 @pytest.mark.parametrize("use", ["appended to", "read and written"])
@@ -77,7 +77,7 @@ def test_a_use_before_the_first_scan_counts_too(use, tmp_path, monkeypatch):
         time.sleep(TICK_S)
         each(tmp_path / "data")
 
-    assert bool(watcher.look(tmp_path / "run").why_not_twice) == is_state
+    assert bool(watcher.look(tmp_path / "run").why_not_parallel) == is_state
 
 
 @pytest.mark.linux

@@ -17,7 +17,7 @@ from typing import NamedTuple
 from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, event_evidence
 from chaosctl.analysis.facts.run.node_lifetimes import nodes_with_disk_loss
 from chaosctl.analysis.facts.transactions.balances import RunningTotal, uses_database_server
-from chaosctl.analysis.facts.transactions.transactions import Doubt, branches_of
+from chaosctl.analysis.facts.transactions.transactions import InDoubtPeriod, branches_of
 from chaosctl.analysis.findings.damage import at_least_one
 from chaosctl.analysis.findings.result import CheckResult, violated
 from chaosctl.recording.calls import Call, calls_of
@@ -84,8 +84,8 @@ class _AccountTries:
 def _tries_by_node(recording: Recording) -> defaultdict[str, dict[str, _AccountTries]]:
     tries: defaultdict[tuple[str, str], list[_Try]] = defaultdict(list)
     for branch in branches_of(recording):
-        for doubt in branch.doubts():
-            for account, each in _tries_of(doubt).items():
+        for period in branch.in_doubt_periods():
+            for account, each in _tries_of(period).items():
                 tries[branch.node, account].append(each)
 
     by_node: defaultdict[str, dict[str, _AccountTries]] = defaultdict(dict)
@@ -94,11 +94,11 @@ def _tries_by_node(recording: Recording) -> defaultdict[str, dict[str, _AccountT
     return by_node
 
 
-def _tries_of(doubt: Doubt) -> dict[str, _Try]:
+def _tries_of(period: InDoubtPeriod) -> dict[str, _Try]:
     """Return the withdrawals by account. A deposit needs no reservation."""
-    end_ns = doubt.outcome.time if doubt.outcome else END_OF_TIME
-    changes = doubt.prepare.effects.items()
-    return {account: _Try(doubt.prepare, -change, end_ns) for account, change in changes if change < 0}
+    end_ns = period.outcome.time if period.outcome else END_OF_TIME
+    changes = period.prepare.effects.items()
+    return {account: _Try(period.prepare, -change, end_ns) for account, change in changes if change < 0}
 
 
 def _lists_during(audit: Call, lists: list[Frozen]) -> list[Frozen]:

@@ -56,8 +56,8 @@ class ValidTransitions(Check):
                 if node not in nodes_with_disk_loss(recording):
                     evidence = (event_evidence(report, f"reported {subject} as {report.text}") for report in transition)
                     return about_transfer(recording, violated(why, *evidence), subject)
-                doubtful = untested(why).with_detail("But its disk may have lost the first.")
-                inconclusive = doubtful.with_advice(KEEP_DISK_ADVICE)
+                unproven = untested(why).with_detail("But its disk may have lost the first.")
+                inconclusive = unproven.with_advice(KEEP_DISK_ADVICE)
         return inconclusive or passed("No reported state regressed.", histories=len(histories))
 
 

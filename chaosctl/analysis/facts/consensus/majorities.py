@@ -32,7 +32,7 @@ class ClusterState:
     """The `peers` among all `nodes`, while some faults are `active`, others have `ended`, and some nodes are `down`.
 
     Who is *away* follows from certain impact alone: `_stopped` nodes and `_cuts`. Who is *healthy* follows from all
-    possible impact: the larger sets of `_touched` nodes and `_disturbed_links`. So a doubt always excuses the service.
+    possible impact: the larger sets of `_touched` nodes and `_disturbed_links`. So uncertainty favors the service.
     """
 
     def __init__(

@@ -36,12 +36,12 @@ from chaosctl.recording.recording import Recording, cached_per_recording
 from chaosctl.support.units import NS_PER_S
 
 
-class Doubt(NamedTuple):
+class InDoubtPeriod(NamedTuple):
     """The events between which a branch was in doubt."""
 
     prepare: Prepared
     outcome: Committed | Aborted | None
-    """The commit or abort that ended the doubt, or None if the branch was still in doubt at the end of the run."""
+    """The commit or abort that ended the period, or None if the branch was still in doubt at the end of the run."""
 
 
 class Branch(msgspec.Struct):
@@ -80,17 +80,17 @@ class Branch(msgspec.Struct):
                 effects = event.effects
         return effects
 
-    def doubts(self) -> Iterator[Doubt]:
+    def in_doubt_periods(self) -> Iterator[InDoubtPeriod]:
         """Yield each time in doubt. There are several if a late request prepares the branch again after its outcome."""
         prepare = None
         for event in self.events:
             if prepare is None and isinstance(event, Prepared):
                 prepare = event
             elif prepare is not None and isinstance(event, Committed | Aborted):
-                yield Doubt(prepare, outcome=event)
+                yield InDoubtPeriod(prepare, outcome=event)
                 prepare = None
         if prepare is not None:
-            yield Doubt(prepare, outcome=None)
+            yield InDoubtPeriod(prepare, outcome=None)
 
     @property
     def is_in_doubt(self) -> bool:

@@ -19,7 +19,13 @@ from operator import attrgetter
 from chaosctl.analysis.facts.data.values import hashable_set
 from chaosctl.analysis.facts.run.damaged_files import damaged_nodes
 from chaosctl.analysis.facts.run.node_lifetimes import nodes_down_at
-from chaosctl.analysis.facts.visibility.accesses import Read, Visibility, Write, last_final_reads, unread_nodes
+from chaosctl.analysis.facts.visibility.accesses import (
+    Read,
+    Visibility,
+    Write,
+    incompletely_read_nodes,
+    last_final_reads,
+)
 from chaosctl.recording.recording import Recording
 from chaosctl.support.grouping import grouped
 
@@ -72,7 +78,7 @@ def with_deferred(recording: Recording, visibility: Visibility) -> Visibility:
         return visibility
     finals = last_final_reads(visibility.reads)
     due_ns = deferred_due_ns(recording, visibility)
-    has_unread_node = bool(unread_nodes(recording))
+    has_unread_node = bool(incompletely_read_nodes(recording))
     early_reads = [read for read in finals if has_unread_node or not _is_conclusive(recording, read, due_ns)]
 
     lacking = deferred & visibility.missing_at_end

@@ -8,13 +8,13 @@ The run cannot tell whether such an update of a single set or counter is lost, s
 from collections.abc import Iterable
 
 from chaosctl.analysis.facts.data.undeclared import declaration_of
-from chaosctl.analysis.facts.visibility.accesses import Write, unread_nodes
+from chaosctl.analysis.facts.visibility.accesses import Write, incompletely_read_nodes
 from chaosctl.recording.recording import Recording
 
 
 def held_by_unread_nodes(recording: Recording, writes: Iterable[Write]) -> set[Write]:
-    """Return those of these updates of a single object that one of the `unread_nodes` has acknowledged."""
+    """Return those of these updates of a single object that one of the `incompletely_read_nodes` has acknowledged."""
     if declaration_of(recording).is_keyed:
         return set()
-    nodes = unread_nodes(recording)
+    nodes = incompletely_read_nodes(recording)
     return {write for write in writes if write.call.outcome == "ok" and write.call.node in nodes}

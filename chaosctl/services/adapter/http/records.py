@@ -12,7 +12,7 @@ import msgspec
 from chaosctl.experiment.placeholders import PlaceholderValues
 from chaosctl.recording.record_fields import FIELDS, FieldQuery, ListQuery
 from chaosctl.recording.record_versions import VERSION
-from chaosctl.services.adapter.http import doubts
+from chaosctl.services.adapter.http import unproven
 from chaosctl.services.adapter.http.exchange import Exchange, RequestMismatch
 from chaosctl.services.adapter.http.json_paths import header_named_by, hint_for_id, is_id, last_segment, verbatim_at
 from chaosctl.services.adapter.http.operations import (
@@ -62,7 +62,7 @@ class RecordOperations(StandardOperations):
             mask = partial(_masked, session)
             FIELD_REPORT.note_page(self._fields.compare_listed(names, exchange.document, creates, mask))
         if VERSION in operation:
-            doubts.note_cut_body(exchange, needs_value=False)
+            unproven.note_cut_body(exchange, needs_value=False)
             raise_if_conflict(exchange)
         return exchange
 
@@ -148,10 +148,10 @@ class RecordOperations(StandardOperations):
         path = exchange.request.extract
         header = header_named_by(path)
         needs_body = bool(path) and header is None
-        doubts.note_cut_body(exchange, needs_value=needs_body)
+        unproven.note_cut_body(exchange, needs_value=needs_body)
         statuses_meaning_no = self._statuses_meaning_no(operation)
         raise_unless_done("create", exchange, statuses_meaning_no=statuses_meaning_no, needs_value=needs_body)
-        doubts.note_unusual_success("create", exchange)
+        unproven.note_unusual_success("create", exchange)
         if not path:
             return exchange.values["key"]
 

@@ -29,7 +29,7 @@ _DIGIT = re.compile(r"\d")
 
 
 def note_cut_body(exchange: Exchange, *, needs_value: bool) -> None:
-    """Doubt a body that decides the outcome, unless its length or its own syntax shows that it is whole."""
+    """Distrust a body that decides the outcome, unless its length or its own syntax shows that it is whole."""
     response = exchange.response
     if response.has_length or _is_closed_json(response.body, exchange.document):
         return
@@ -52,7 +52,7 @@ def note_form_redirect(operation: str, exchange: Exchange) -> bool:
 
 
 def note_unusual_success(operation: str, exchange: Exchange) -> None:
-    """Doubt a 2xx such as 202, unless `success` permits it. It is an acknowledgement if the service always sends it.
+    """Distrust a 2xx such as 202, unless `success` permits it. It is an acknowledgement if the service always sends it.
 
     Even then, a 202 says only that the write will be carried out (RFC 9110, 15.3.3).
     """
@@ -75,7 +75,7 @@ def note_refusal(operation: str, exchange: Exchange, why: str) -> None:
 
 
 def note_fields(operation: str, exchange: Exchange) -> None:
-    """Doubt a read that found no value if it has a field that no read had before the run.
+    """Distrust a read that found no value if it has a field that no read had before the run.
 
     GraphQL reports a timeout as a 200 with the value null, and with the field "errors". If the file's `missing`
     describes the response, there is no doubt.
