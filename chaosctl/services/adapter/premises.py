@@ -39,7 +39,7 @@ class KnownShape(msgspec.Struct, frozen=True, tag=True):
     shape: str
 
 
-class OutcomeDoubt(msgspec.Struct, frozen=True):
+class OutcomeCondition(msgspec.Struct, frozen=True):
     """A premise, and the error to record if it does not hold."""
 
     premise: WholeBody | KnownShape
@@ -49,28 +49,28 @@ class OutcomeDoubt(msgspec.Struct, frozen=True):
 
 
 class Presumption(msgspec.Struct, frozen=True):
-    """The reply to a client if none of the `doubts` remains."""
+    """The reply to a client if all `conditions` hold."""
 
     reply: dict[str, Any]
-    doubts: list[OutcomeDoubt]
+    conditions: list[OutcomeCondition]
 
 
-class _Doubts(threading.local):
-    """Collects the doubts about the operation that the current thread performs."""
+class _Conditions(threading.local):
+    """Collects the conditions for the outcome of the operation that the current thread performs."""
 
     def __init__(self) -> None:
-        self._doubts: list[OutcomeDoubt] = []
+        self._conditions: list[OutcomeCondition] = []
 
     def add(self, premise: WholeBody | KnownShape, why: str, status: int = 0) -> None:
-        self._doubts.append(OutcomeDoubt(premise, why, status))
+        self._conditions.append(OutcomeCondition(premise, why, status))
 
-    def take(self) -> list[OutcomeDoubt]:
-        doubts, self._doubts = self._doubts, []
-        return doubts
+    def take(self) -> list[OutcomeCondition]:
+        conditions, self._conditions = self._conditions, []
+        return conditions
 
 
-DOUBTS = _Doubts()
-"""One object for all threads. As a `threading.local`, it keeps separate doubts for each of them."""
+CONDITIONS = _Conditions()
+"""One object for all threads. As a `threading.local`, it keeps separate conditions for each of them."""
 
 
 class _Deferral(threading.local):

@@ -36,14 +36,14 @@ class Proofs:
     def resolve(self, reply: dict[str, Any], sent_ns: int) -> dict[str, Any]:
         """Return the reply that a client gets for one with a `Presumption`. Its request has left at `sent_ns`."""
         presumption = msgspec.convert(reply.pop(PRESUMED), Presumption)
-        for doubt in presumption.doubts:
-            premise = doubt.premise
+        for condition in presumption.conditions:
+            premise = condition.premise
             holds = self._is_whole(premise, sent_ns) if isinstance(premise, WholeBody) else self._is_known(premise)
             if holds:
                 continue
             if isinstance(premise, KnownShape) and premise.meaning == "field":
                 reply[UNCLEAR] = True
-            return reply | {"text": doubt.why, HTTP_STATUS: doubt.status}
+            return reply | {"text": condition.why, HTTP_STATUS: condition.status}
         return presumption.reply | {"in_reply_to": reply["in_reply_to"]}
 
     # Bodies without a length.

@@ -17,7 +17,7 @@ from chaosctl.experiment.placeholders import placeholders
 from chaosctl.services.adapter.http.exchange import Exchange
 from chaosctl.services.adapter.http.json_paths import matches_at
 from chaosctl.services.adapter.http.statuses import DONE_STATUSES, FORM_REDIRECT_STATUSES
-from chaosctl.services.adapter.premises import DEFERRAL, DOUBTS, KnownShape, WholeBody
+from chaosctl.services.adapter.premises import CONDITIONS, DEFERRAL, KnownShape, WholeBody
 
 REFUSAL_HINT = ". If this response means that nothing has changed, name it in `refused`"
 
@@ -35,7 +35,7 @@ def note_cut_body(exchange: Exchange, *, needs_value: bool) -> None:
         return
     if exchange.request.reads_body(response.status) or (needs_value and response.is_2xx):
         why = f"status {response.status} without Content-Length: a fault may have cut the body short"
-        DOUBTS.add(WholeBody(response.node, is_empty=not response.body), why)
+        CONDITIONS.add(WholeBody(response.node, is_empty=not response.body), why)
 
 
 def note_form_redirect(operation: str, exchange: Exchange) -> bool:
@@ -47,7 +47,7 @@ def note_form_redirect(operation: str, exchange: Exchange) -> bool:
         return False
     shape = _shape_of(f"{response.status} {unquote(response.location or '')}")
     why = f"{exchange.summary} may lead to a login page. If it means success, set success = {response.status}"
-    DOUBTS.add(KnownShape(operation, "success", shape), why, response.status)
+    CONDITIONS.add(KnownShape(operation, "success", shape), why, response.status)
     return True
 
 
@@ -62,7 +62,7 @@ def note_unusual_success(operation: str, exchange: Exchange) -> None:
     if status in DONE_STATUSES or not exchange.response.is_2xx or exchange.request.matchers.success:
         return
     why = f"status {status}, which the service did not send before the run. If it means success, name it in `success`"
-    DOUBTS.add(KnownShape(operation, "usual", f"status {status}"), why)
+    CONDITIONS.add(KnownShape(operation, "usual", f"status {status}"), why)
 
 
 def note_refusal(operation: str, exchange: Exchange, why: str) -> None:
@@ -71,7 +71,7 @@ def note_refusal(operation: str, exchange: Exchange, why: str) -> None:
     conditions = [each for each in exchange.success_conditions() if each.path and not any(placeholders(each.template))]
     codes = [matches_at(exchange.document, condition.path) for condition in conditions]
     shape = _shape_of(f"{exchange.status} {json.dumps(exchange.document, sort_keys=True)}", exact=json.dumps(codes))
-    DOUBTS.add(KnownShape(operation, "refusal", shape), why)
+    CONDITIONS.add(KnownShape(operation, "refusal", shape), why)
 
 
 def note_fields(operation: str, exchange: Exchange) -> None:
@@ -84,7 +84,7 @@ def note_fields(operation: str, exchange: Exchange) -> None:
     if not isinstance(exchange.document, dict) or exchange.matches(declared):
         return
     for shape in {_shape_of(name) for name in exchange.document}:
-        DOUBTS.add(KnownShape(operation, "field", shape), exchange.summary)
+        CONDITIONS.add(KnownShape(operation, "field", shape), exchange.summary)
 
 
 def _is_closed_json(body: bytes, document: object) -> bool:
