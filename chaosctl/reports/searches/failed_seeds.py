@@ -98,14 +98,14 @@ def seed_of(run: Path) -> int | None:
 
 
 def _runs_of_sweep(document: SweepDocument, folder: Path, groups: Sequence[SeedGroup]) -> dict[int, Path]:
-    """Return the recorded runs by their seed. A simulated sweep has only those that its groups name."""
+    """Return the recorded runs by their seed. A simulated sweep has only its worst, and those that groups name."""
     runs = runs_of(folder)
     names = [run.name for run in runs]
     newest = document.get("newest_run")
     unnamed = []
     if document["runtime"] != "simulation" and newest in names:
         unnamed = [run for run in runs[: names.index(newest) + 1] if read_origin(run) is None]
-    named = {Path(group["run"]).name for group in groups}
+    named = {Path(group["run"]).name for group in (*groups, document["worst"]) if group}
     return _by_seed([*unnamed, *(run for run in runs if run.name in named)])
 
 

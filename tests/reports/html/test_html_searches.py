@@ -164,6 +164,7 @@ def test_a_sweep_has_one_worst_run_although_its_ranges_overlap(open_page_of):
     browser = open_page_of("sweep", *options, experiment=FAILOVER)
     kept = browser.find_element(By.CSS_SELECTOR, "main li a").text
     assert re.findall(r"(seed \d+) for downtime", browser.find_element(By.TAG_NAME, "main").text) == [kept]
+    assert browser.find_element(By.CSS_SELECTOR, "#failed-seeds a").text == kept
 
 
 @pytest.mark.conformance
