@@ -28,7 +28,11 @@ from chaosctl.support.errors import BadInput
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
 
 MAX_FINAL_WINDOW_NS = 500 * NS_PER_MS
-"""A property counts as true "at the end" if it was true at some moment in a window of this length."""
+"""A property counts as true "at the end" if it was true at some moment in a window of this length.
+
+The length is a choice. A longer window accepts a system that is right only now and then, and a shorter one can fail a
+correct system for an election that happens to fall at the end.
+"""
 
 KEEP_DISK_ADVICE = 'A second run with disk = "keep" shows whether that is the cause.'
 """The advice for a finding that may have arisen only because a fault erased data from a node's disk."""

@@ -48,11 +48,16 @@ from chaosctl.support.units import NS_PER_S, duration_words
 MIN_ELAPSED_SHARE = 0.75
 """A check fails if the system had at least this share of a time limit.
 
-The whole limit is not required, because limits are generous and nodes use a part of the grace period to restart.
+The whole limit is not required, because limits are generous and nodes use a part of the grace period to restart. The
+share is a choice: a higher one only turns `fail` into `unknown`.
 """
 
 MIN_DELAY_SHARE = 0.05
-"""A delay of the machine disturbs a user's system only if it lasts for at least this share of the time limit."""
+"""A delay of the machine disturbs a user's system only if it lasts for at least this share of the time limit.
+
+We chose it so that the many tiny delays of any machine do not add up to an excuse. A lower share turns more failures
+into `unknown`.
+"""
 
 RESTART_NS = NS_PER_S
 """When we advise a longer run because a node was down, we assume that the node takes this long to start."""
@@ -60,7 +65,8 @@ RESTART_NS = NS_PER_S
 RECENT_SATURATION_NS = NS_PER_S // 4
 """A node counts as still saturated for this long after its last recorded saturation.
 
-Its load is only sampled at intervals, so the saturation may have gone on after the last sample.
+Its load is only sampled at intervals, so the saturation may have gone on after the last sample. We chose two and a half
+of the usual 100 ms between samples. A longer time only turns `fail` into `unknown`.
 """
 
 MoreTime = dict[str, float]

@@ -32,6 +32,9 @@ from chaosctl.recording.records import NOT_SENT
 from chaosctl.support.text import plural
 from chaosctl.support.units import END_OF_TIME, NS_PER_MS, NS_PER_S, duration_words, round_rate
 
+# The limits from here to TREND_PARTS are choices. One that sees an overload too readily only makes a run unknown. One
+# that overlooks it lets the run pass or fail as if the system had kept up with its load.
+
 MIN_CALLS = 10
 """With fewer operations in the calm times, their shares show nothing."""
 
@@ -57,7 +60,10 @@ TREND_PARTS = 8
 """Into how many parts we divide the operations before the first fault, to see the trend of their latency."""
 
 LOAD_SHARE = 0.4
-"""A rate should be this share of what a service can serve. Operations come at random times, and form queues."""
+"""A rate should be this share of what a service can serve. Operations come at random times, and form queues.
+
+In an M/M/1 queue at this utilization, the mean latency is 1 / (1 - 0.4) = 1.7 times that of an idle server.
+"""
 
 MIN_UTILIZATION = 0.5
 """A simulated node that drops messages while it is less busy than this lacks a longer queue, and not speed."""

@@ -16,7 +16,10 @@ from chaosctl.recording.calls import Call
 from chaosctl.recording.recording import Recording
 
 MAX_STARTUP_SHARE = 0.5
-"""The fraction of `duration` that a cluster may take to start. A longer start counts as unavailability."""
+"""The fraction of `duration` that a cluster may take to start. A longer start counts as unavailability.
+
+The half is a choice. A higher share would flatter availability, because metrics leave the startup out.
+"""
 
 
 class Startup(NamedTuple):

@@ -34,7 +34,10 @@ from chaosctl.support.units import NS_PER_S
 CAUGHT_NONE = "caught no transaction halfway"
 
 MUCH_LONGER = 2
-"""One time is much longer than another if it is more than this many times as long."""
+"""One time is much longer than another if it is more than this many times as long.
+
+The factor is a choice. It decides whether a fault is said to have missed its step, and changes no measured time.
+"""
 
 
 class MissedStep(NamedTuple):

@@ -15,7 +15,10 @@ SIGMAS = 3
 """How many standard deviations we allow for chance. They cover 99.7 % of all samples."""
 
 SLOWEST_GROWTH = 0.005
-"""A queue whose server is 0.5 % too slow. It needs over three minutes to delay a request by one second."""
+"""A queue whose server is 0.5 % too slow. It needs over three minutes to delay a request by one second.
+
+We chose to look for no slower queue, so one may go unnoticed. A lower value makes more runs use a longer window.
+"""
 
 
 class SteadyWindow:

@@ -18,7 +18,11 @@ from chaosctl.recording.recording import Recording
 DOWNTIME = "downtime"
 
 MIN_ROWS = 500
-"""Even a slow load is judged by this many rows of its history, because a few failures could be chance."""
+"""Even a slow load is judged by this many rows of its history, because a few failures could be chance.
+
+The number is a choice, which trades the work of each look against its evidence. It decides only whether the run stops
+early.
+"""
 
 
 def downtime_limits(thresholds: Iterable[Threshold]) -> list[Threshold]:

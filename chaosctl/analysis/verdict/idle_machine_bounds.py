@@ -32,10 +32,18 @@ from chaosctl.recording.spans import Span, intersect_spans, merge_spans, overlap
 from chaosctl.support.units import NS_PER_MS, NS_PER_S, to_ns
 
 FASTEST_LINK_NS = NS_PER_MS
-"""No link between processes is faster. So messages that are 2 ms late make a system at most three times as slow."""
+"""We assume that no link between processes is faster, because this is the default latency of an experiment's network.
+
+So messages that are 2 ms late make a system at most three times as slow. On a faster link, the bounds can be too
+narrow.
+"""
 
 MAX_HOPS = 10
-"""We assume that an operation or an election waits for at most this many messages in a row."""
+"""We assume that an operation or an election waits for at most this many messages in a row.
+
+That is a choice. A higher number widens the bounds, so more thresholds are unknown. If a system needs more hops, the
+bounds can be too narrow.
+"""
 
 NS_PER_UNIT = {"s": NS_PER_S, "ms": NS_PER_MS}
 

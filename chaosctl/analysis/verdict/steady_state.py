@@ -41,16 +41,29 @@ from chaosctl.support.text import join_sentences
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
 
 STEADY_WINDOW_NS = 500 * NS_PER_MS
-"""The system must be steady for this long before the first fault."""
+"""The system must be steady for this long before the first fault.
+
+The length is a choice. A longer window notices more trouble before the fault, which makes a run unknown, and needs a
+later first fault.
+"""
 
 IMMEDIATE_FAULT_NS = 20 * NS_PER_MS
-"""A fault applied by then was there from the start: in real time nothing happens exactly at time 0."""
+"""A fault applied by then was there from the start: in real time nothing happens exactly at time 0.
+
+The 20 ms are a choice. After such a fault, the whole run may show that the system works, in place of the window.
+"""
 
 MAX_STARTUP_NS = 3 * NS_PER_S
-"""Failures this long after the first success are no longer part of the start-up."""
+"""Failures this long after the first success are no longer part of the start-up.
+
+It is a choice that selects advice, and no verdict.
+"""
 
 MIN_SUCCESS_SHARE = 0.9
-"""At least this share of the operations in the window must have succeeded."""
+"""At least this share of the operations in the window must have succeeded.
+
+We chose to tolerate a few conflicts and stray errors. A higher share only turns `pass` into `unknown`.
+"""
 
 
 class _SteadyWindow(NamedTuple):

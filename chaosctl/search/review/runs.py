@@ -24,7 +24,11 @@ MAX_EVENTS = 1_000_000
 """The budget of one run, which takes about a minute. It bounds only the wait, and `--full-length` lifts it."""
 
 NOISY_WINDOWS = 4
-"""Four times the rise, in four times as many requests, stands out eight times as far from noisy latencies."""
+"""Four times the rise, in four times as many requests, stands out eight times as far from noisy latencies.
+
+That is 4 · √4, because the error of a mean falls with the root of the sample. The 4 is a choice, made after one window
+of 8 s had let a worker pass that was 2 % too slow.
+"""
 
 
 def run_of(schedule: CellSchedule) -> tuple[CellOutcome | None, Ruling]:

@@ -31,10 +31,17 @@ WINDOW_S, WINDOW_REQUESTS = 8, 80
 """The window has at least these seconds, and these requests in each region. Their halves then tell 0 % from 25 %."""
 
 THIN_FROM_S = 8
-"""If a design reacts faster, its run has the full rate throughout, because a thin load would hardly begin."""
+"""If a design reacts faster, its run has the full rate throughout, because a thin load would hardly begin.
+
+The 8 s are a choice. A higher value costs more simulated requests, and a lower one widens the bounds of more runs.
+"""
 
 REQUESTS_PER_LIMIT = 16
-"""A thin load has this many within a limit on downtime, so that gaps between rarer operations stay below it too."""
+"""A thin load has this many within a limit on downtime, so that gaps between rarer operations stay below it too.
+
+An operation with a quarter of the load is then sent four times within the limit. The number is a choice: a lower one
+widens the bounds, and a run that they leave unknown is repeated at the full rate.
+"""
 
 
 @dataclass(frozen=True)

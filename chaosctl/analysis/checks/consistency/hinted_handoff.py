@@ -29,7 +29,11 @@ from chaosctl.recording.records import MessageRow
 from chaosctl.support.units import NS_PER_S
 
 HANDOFF_MARGIN = 1.5
-"""A safety factor on the time that a handoff needs according to the retry interval and the timeouts."""
+"""A safety factor on the time that a handoff needs according to the retry interval and the timeouts.
+
+It must be at least 1 / `MIN_ELAPSED_SHARE` = 4 / 3, or a handoff could be overdue before it has had that time. The rest
+is a choice: a higher value only turns `fail` into `unknown`.
+"""
 
 
 class HintsDelivered(Check):

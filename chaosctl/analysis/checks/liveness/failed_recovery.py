@@ -50,10 +50,17 @@ from chaosctl.support.units import NS_PER_MS, NS_PER_S, to_ns
 MAX_SHOWN_OPERATIONS = 6
 
 MIN_LOSSY_ATTEMPTS = 30
-"""On a lossy network, an outage must last for this many attempts, because fewer may all be lost by chance."""
+"""On a lossy network, an outage must last for this many attempts, because fewer may all be lost by chance.
+
+Even if the network loses every second attempt, it loses 30 in a row with a probability of 1 in a billion. If it loses
+90 %, that is 4 %, so such a network can fail a correct system.
+"""
 
 MAX_TIMEOUT_SHARE = 0.1
-"""If a larger share of operations times out before the first fault, the service is overloaded."""
+"""If a larger share of operations times out before the first fault, the service is overloaded.
+
+The share is a choice. A lower one excuses more outages, which turns `fail` into `unknown`.
+"""
 
 
 def find_outage(recording: Recording) -> CheckResult | None:

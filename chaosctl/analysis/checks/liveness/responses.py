@@ -21,7 +21,10 @@ from chaosctl.recording.events import events_of
 from chaosctl.recording.recording import Recording
 
 MIN_IGNORED_REQUESTS = 3
-"""`Answers` fails only if one node has ignored at least this many requests."""
+"""`Answers` fails only if one node has ignored at least this many requests.
+
+The number is a choice that forgives a stray loss, so a node that ignores one or two requests passes.
+"""
 
 
 class WellFormedResponses(Check):

@@ -58,7 +58,11 @@ from chaosctl.recording.recording import Recording
 from chaosctl.support.grouping import grouped
 
 MAX_CONCURRENT_COMMITS = 10
-"""An audit with more concurrent commits is skipped, because every subset of them must be tried."""
+"""An audit with more concurrent commits is skipped, because every subset of them must be tried.
+
+We chose to try at most 2^10 = 1,024 subsets. A wrong balance in a skipped audit goes unnoticed, and the result is
+unknown if all audits are skipped.
+"""
 
 
 class NoFracturedReadsPerNode(Check):

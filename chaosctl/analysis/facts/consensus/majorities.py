@@ -25,7 +25,10 @@ from chaosctl.faults.row import FaultRow
 from chaosctl.support.units import NS_PER_MS
 
 FAULT_ONSET_NS = 500 * NS_PER_MS
-"""The time that a fault may need to take effect. An operation that is sent within this time may still get through."""
+"""The time that a fault may need to take effect. An operation that is sent within this time may still get through.
+
+It is a choice. If a fault takes longer, an early success hides that the store served nothing afterwards.
+"""
 
 
 class ClusterState:

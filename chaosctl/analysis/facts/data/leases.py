@@ -35,7 +35,8 @@ from chaosctl.support.units import END_OF_TIME, NS_PER_S, to_ns
 MAX_EXTENSION_NS = 2 * NS_PER_S
 """How much a service may add to a lease that it renews at a recovery.
 
-etcd adds its election timeout of 1 s, and then looks for expired leases every 0.5 s.
+etcd adds its election timeout of 1 s, and then looks for expired leases every 0.5 s. That makes 1.5 s, which we round
+up. A service that adds more can fail the check although its lease ends.
 """
 
 Ending = Literal["expired", "released", "open"]

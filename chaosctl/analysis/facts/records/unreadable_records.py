@@ -32,9 +32,18 @@ MIN_ERRORS = 6
 """Even if a tenth of all requests fail at random, only one read in a million begins so long a streak."""
 
 MIN_STREAK_NS = 2 * NS_PER_S
-"""A program that has just become ready gets this long to open its connections."""
+"""A program that has just become ready gets this long to open its connections.
+
+The 2 s are a choice. A program that answers with errors for longer while it warms up fails, and errors that end sooner
+are no proof.
+"""
 
 MIN_ERRORS_AFTER_PROOF = 2
+"""Once a node has a proof, a record with this many errors in a row counts as unreadable too.
+
+It is the smallest number that excludes a single stray error. It changes how many records are counted, and not whether
+there is a proof.
+"""
 
 
 class RecordRead(NamedTuple):

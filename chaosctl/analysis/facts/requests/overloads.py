@@ -32,7 +32,11 @@ from chaosctl.support.grouping import grouped
 from chaosctl.support.units import to_ns
 
 SATURATED_SHARE = 0.95
-"""A node that is busy for this share of a sample is saturated in it."""
+"""A node that is busy for this share of a sample is saturated in it.
+
+We chose a little less than 1, so that a short idle moment does not end a saturation. With a lower share, overload would
+excuse more failures.
+"""
 
 LONG_WAIT_SHARE = 0.5
 """A wait in a queue can explain a failed operation if it takes this share of the client timeout.
@@ -43,7 +47,8 @@ Half of the timeout is enough, because many operations pass through a queue twic
 CHANCE_DEVIATIONS = 3
 """How many times longer than its random variation a queue must be to count as growing.
 
-While a node at full load handles n messages, the length of its queue varies by about √n through chance alone.
+While a node at full load handles n messages, the length of its queue varies by about √n through chance alone. Three is
+the usual limit for chance (the three-sigma rule).
 """
 
 

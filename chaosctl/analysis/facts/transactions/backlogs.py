@@ -19,7 +19,11 @@ from chaosctl.recording.recording import Recording, cached_per_recording
 from chaosctl.support.units import to_ns
 
 MIN_QUEUED = 3
-"""It takes this many pieces of queued work to make a backlog. Fewer are only stragglers."""
+"""It takes this many pieces of queued work to make a backlog. Fewer are only stragglers.
+
+Three completions give two intervals, the fewest from which we estimate a pace. That is a choice: with a higher one,
+late work is less often excused as a backlog.
+"""
 
 
 def is_backlog_draining(recording: Recording, time_ns: int) -> bool:

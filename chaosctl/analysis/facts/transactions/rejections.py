@@ -31,10 +31,18 @@ DEBIT_BY_DATA_TYPE: dict[DataTypeOrNone, Verb] = {
 """The verb of each data type that takes money or goods from an account."""
 
 MIN_REJECTIONS = 10
-"""A shorter series may be chance."""
+"""A shorter series may be chance.
+
+If conflicts reject every second request at random, 10 in a row have a probability of 0.001. A shorter series is not
+reported, even if it would never have ended.
+"""
 
 CHANCE_FACTOR = 2
-"""A series must also be this many times as long as any that a success has ended while no fault was active."""
+"""A series must also be this many times as long as any that a success has ended while no fault was active.
+
+If a series of n rejections has the probability p, one of 2n independent rejections has only p². The factor is a choice:
+a higher one overlooks more stuck accounts, and a lower one blames more conflicts.
+"""
 
 ONLY_ACCOUNT = "the account"
 

@@ -23,7 +23,11 @@ from chaosctl.support.grouping import grouped
 from chaosctl.support.units import END_OF_TIME, NS_PER_S
 
 DEFAULT_SETTLE_NS = NS_PER_S
-"""The settle time of a system that declares none. A healthy replica on the same machine needs far less."""
+"""The settle time of a system that declares none. A healthy replica on the same machine needs far less.
+
+It is a choice. If a system needs longer, and neither declares nor shows that, a late write can count as lost. A higher
+value leaves more losses undecided.
+"""
 
 
 def settle_time_ns(recording: Recording, lag_ns: int = 0) -> int:
