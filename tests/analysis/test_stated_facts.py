@@ -13,6 +13,7 @@ from chaosctl.analysis.metrics import measure_all
 from chaosctl.analysis.verdict.checking import judge_check
 from chaosctl.recording.migration import migrate_document
 from chaosctl.recording.recording import flatten_info
+from tests.analysis.checks.record_histories import records_run
 from tests.analysis.checks.recording_builder import RecordingBuilder, make_run_info
 
 FORMER_NAMES = (
@@ -169,3 +170,9 @@ def test_two_holders_are_no_violation_while_an_option_may_be_a_lease(unexplained
 def test_an_election_without_a_log_does_not_pass_while_an_option_may_say_who_is_behind(unexplained, verdict):
     run = RecordingBuilder("n1 became_leader term=1", unexplained_options=unexplained)
     assert run.check("leader-completeness").result == verdict
+
+
+@pytest.mark.parametrize(("last_read", "verdict"), [("2", "unknown"), ("none", "pass")])
+def test_an_upsert_does_not_pass_while_an_option_may_forbid_it(last_read, verdict):
+    history = f"create 1 id=5; delete 1 slow; update 1 2; read 1 {last_read}"
+    assert records_run(history, unexplained_options=("workload",)).check("no-resurrection").result == verdict

@@ -3,6 +3,7 @@
 `facts/data/resurrections.py` has the exact rule.
 """
 
+import dataclasses
 from collections.abc import Sequence
 
 from msgspec.structs import replace
@@ -19,6 +20,7 @@ from chaosctl.analysis.facts.visibility.lag import settle_time_ns
 from chaosctl.analysis.findings.advice import too_few_operations
 from chaosctl.analysis.findings.damage import CAME_BACK, MISSED_WRITES, MISSING_WRITES, STILL_RETURNED
 from chaosctl.analysis.findings.result import Anomaly, CheckResult, Damage, Rank, passed, violated
+from chaosctl.analysis.findings.unstated import untested_unless_stated
 from chaosctl.recording.files.verdict_document import Overdue
 from chaosctl.recording.recording import Recording, RunInfo
 
@@ -56,8 +58,20 @@ class NoResurrection(Check):
         if not compared_count:
             return too_few_operations(recording, f"No {unit} could be compared with a later read.")
         if not cases:
-            return passed(f"No {unit} came back.", deletes=compared_count)
+            result = passed(f"No {unit} came back.", deletes=compared_count)
+            if _may_rest_on_upserts(recording):
+                return untested_unless_stated(recording, result, "update_refuses_deleted", "workload")
+            return result
         return judge_resurrections(recording, cases)
+
+
+def _may_rest_on_upserts(recording: Recording) -> bool:
+    """Return whether an update has brought a record back, which an unexplained option may have promised not to do."""
+    info = recording.info
+    if info.data_type != "records" or not info.contract.unexplained_options:
+        return False
+    strict_info = replace(info, facts=replace(info.facts, update_refuses_deleted=True))
+    return bool(resurrections_of(dataclasses.replace(recording, info=strict_info)).cases)
 
 
 def judge_resurrections(recording: Recording, cases: Sequence[Resurrection]) -> CheckResult:
