@@ -83,7 +83,8 @@ class VerifyTable(TableModel):
     """How many fsyncs may take so long that messages and timers are handled meanwhile. All others finish at once."""
     operations: int | None = Field(None, ge=0)
     """How many operations clients send, in any order. They come from the start of `workload.script`, or from the
-    workload if the file has no script. Default: the whole script. Without one, at most 3: two writes and a read."""
+    workload if the file has no script. Default: the whole script. Without one, at most 3: two writes and a read,
+    or 4 for registers, with a second read."""
     lost: list[str] = []
     """Types of messages that never reach another node, such as heartbeats. This makes the search smaller."""
     reductions: bool = True

@@ -6,7 +6,7 @@ transactions get the same five on two keys. Only the names, the keys and the wri
 """
 
 from collections import defaultdict
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Hashable, Iterator, Sequence
 from itertools import cycle, zip_longest
 from typing import Any
 
@@ -55,6 +55,31 @@ def objects_written(workload: Workload, invocation: Invocation) -> list[Any]:
     if invocation.f in workload.read_only:
         return []
     return _keys_in(workload.semantics, invocation, only_written=True)
+
+
+def repeats_one_value(semantics: Semantics | None, script: Sequence[Invocation]) -> bool:
+    """Return whether a script writes some object twice, but never with two different values.
+
+    No read can then tell which of the writes took effect, so the script does not test what it seems to.
+    """
+    if semantics is None or semantics.data_type == "counter":  # A sum shows each of two equal amounts.
+        return False
+    values_by_key: defaultdict[Hashable, list[Hashable]] = defaultdict(list)
+    for invocation in script:
+        for key, value in _writes_in(semantics, invocation):
+            values_by_key[hashable(key)].append(hashable(value))
+    rewritten = [values for values in values_by_key.values() if len(values) > 1]
+    return bool(rewritten) and all(len(set(values)) == 1 for values in rewritten)
+
+
+def _writes_in(semantics: Semantics, invocation: Invocation) -> list[tuple[Any, Any]]:
+    """Return the key of each write, with its argument."""
+    match semantics.verbs.get(invocation.f):
+        case "write" | "add" | "enqueue":
+            return [(key, invocation.value) for key in _keys_in(semantics, invocation)]
+        case "txn" if _are_micro_operations(invocation.value):
+            return [(key, value) for f, key, value in invocation.value if f != "r"]
+    return []
 
 
 def _keys_in(semantics: Semantics | None, invocation: Invocation, *, only_written: bool = False) -> list[Any]:
@@ -123,7 +148,7 @@ class _OneObject:
         # The values of other keys come last, because a workload may derive a value from its key.
         nearest_first = sorted(writes, key=lambda write: not self._is_on_object(write))
         values = [write.value[1] if has_pairs else write.value for write in nearest_first]
-        distinct = _distinct_values(values, invisible=0 if semantics.data_type == "counter" else None)
+        distinct = _values_to_write(semantics, values)
         self._first_value = distinct[0]
         self._values: Iterator[Any] = cycle(distinct)
 
@@ -180,6 +205,18 @@ def _are_micro_operations(parts: object) -> bool:
     if not isinstance(parts, list | tuple):
         return False
     return all(isinstance(part, list | tuple) and len(part) == 3 for part in parts)
+
+
+def _values_to_write(semantics: Semantics, values: list[Any]) -> list[Any]:
+    """Return the different values of the drawn writes, in the order in which the script uses them."""
+    if semantics.data_type == "counter":
+        return _distinct_values(values, invisible=0)
+    distinct = _distinct_values(values, invisible=None)
+    if semantics.data_type == "queue":  # A dequeue of null may also mean "empty".
+        return distinct
+    # Null comes last, because a register starts as null, and so shows that write only after another one.
+    has_null_left = None in values and None not in distinct
+    return [*distinct, None] if has_null_left else distinct
 
 
 def _distinct_values(values: list[Any], invisible: object) -> list[Any]:

@@ -11,6 +11,7 @@ from chaosctl import Invocation, Semantics, Workload
 from chaosctl.cli.app import app
 from chaosctl.runner.catalogue import load_workload
 from chaosctl.runner.workloads.parts.scripts import Scripts
+from chaosctl.support.errors import ExitCode
 
 NODES = ("n1", "n2", "n3")
 
@@ -147,3 +148,58 @@ def test_verify_finds_a_read_before_the_fsync_with_a_workload_of_many_keys(tmp_p
     result = CliRunner().invoke(app, ["verify", "own.toml"])
     assert result.exit_code == 1, result.output
     assert "linearizable" in result.output
+
+
+STORE = """
+from typing import Any
+from chaosctl import Message, Pattern, Role
+
+class Read(Message):
+    key: Any
+
+class ReadOk(Message):
+    value: Any
+
+class Write(Message):
+    key: Any
+    value: Any
+
+class WriteOk(Message):
+    pass
+
+class Store(Role):
+    async def start(self):
+        self.values = {}
+
+    async def on_read(self, read: Read):
+        value = self.values.get(read.key)
+        if self.node_id != "n1" and (BUG != "stale cache" or read.key not in self.values):
+            value = self.values[read.key] = (await self.rpc("n1", Read(key=read.key), 1, ReadOk)).value
+        await self.reply(read, ReadOk(value=value))
+
+    async def on_write(self, write: Write):  # The script sends each write to n1.
+        if BUG != "no overwrite" or write.key not in self.values:
+            self.values[write.key] = write.value
+        await self.reply(write, WriteOk())
+
+STORE = Pattern(name="store", summary="x", roles={"s": Store}, workloads=("mine.py",), checks=("linearizable",))
+"""
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    ("bug", "values", "exit_code"),
+    [
+        ("no overwrite", [None, {"state": "on"}], ExitCode.REGRESSED),
+        ("no overwrite", ["on"], ExitCode.UNKNOWN),
+        pytest.param("stale cache", [1, 2], ExitCode.REGRESSED, marks=pytest.mark.conformance),
+        pytest.param("none", [None, "on"], ExitCode.PASSED, marks=pytest.mark.conformance),
+    ],
+)
+def test_verify_passes_no_register_with_a_basic_bug(bug, values, exit_code, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    Path("mine.py").write_text(MANY_KEYS.replace("random.getrandbits(32)", f"random.choice({values})"))
+    Path("store.py").write_text(f"{STORE}BUG = {bug!r}")
+    Path("own.toml").write_text('system = { pattern = "store.py", nodes = 2 }\nverify.timers = 0')
+    result = CliRunner().invoke(app, ["verify", "own.toml", "--workers", "1"])
+    assert result.exit_code == exit_code, result.output

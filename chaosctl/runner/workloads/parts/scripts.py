@@ -2,7 +2,7 @@
 
 from itertools import cycle
 from random import Random
-from typing import Any, ClassVar
+from typing import Any
 
 import msgspec
 
@@ -19,8 +19,14 @@ SMALL_SCRIPT_DRAWS = 2_000
 class Scripts(Part):
     """By default, a file can list only operations without a value, and the model checker follows the declaration."""
 
-    verified_operations: ClassVar[int] = 3
-    """How many operations of `small_script` the model checker uses if `[verify]` sets bounds, but not `operations`."""
+    @property
+    def verified_operations(self) -> int:
+        """How many operations of `small_script` the model checker uses if `[verify]` sets bounds but not `operations`.
+
+        These are two writes and a read. A register gets a second read, because only that can show a stale cache.
+        """
+        semantics = self.workload.semantics
+        return 4 if semantics is not None and semantics.data_type == "register" else 3
 
     def scripted(self, f: str, value: Any) -> Invocation:
         """Return the operation for a step of `workload.script`, where an experiment lists its operations by hand.
