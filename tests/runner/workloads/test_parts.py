@@ -75,3 +75,12 @@ def test_a_member_that_nothing_reads_is_bad_input(member, tmp_path: Path):
     experiment.write_text('system.pattern = "single"\nworkload.kind = "mine.py"\n')
     with pytest.raises(BadInput, match=f"`{member}`"):
         run(experiment, simulate=True)
+
+
+def test_a_member_that_nothing_reads_is_bad_input_on_the_instance_too(tmp_path: Path):
+    body = "    operations = ('ping',)\n    def __post_init__(self):\n        self.refusals = {}\n"
+    (tmp_path / "mine.py").write_text(f"import chaosctl\nclass Mine(chaosctl.Workload):\n{body}")
+    experiment = tmp_path / "own.toml"
+    experiment.write_text('system.pattern = "single"\nworkload.kind = "mine.py"\n')
+    with pytest.raises(BadInput, match="`refusals`"):
+        run(experiment, simulate=True)
