@@ -27,13 +27,13 @@ VERBS = {"register": ("read", "write", "cas", "delete"), "set": ("read", "add", 
 
 CHECKS_OF_LOSS = {
     "register": ("durability", "linearizable", "eventual-consistency"),
-    "set": ("durability", "linearizable", "no-lost-update"),
+    "set": ("durability", "linearizable", "no-lost-update", "set-full", "set-no-stale-reads"),
     "counter": ("durability", "linearizable", "no-lost-update"),
 }
 SESSION_CHECKS = ("read-your-writes", "monotonic-reads", "monotonic-writes", "writes-follow-reads")
 CHECKS_OF_SINGLE_OBJECTS = {
     "register": (),
-    "set": ("set-full", "set-no-stale-reads"),
+    "set": (),
     "counter": ("counter-bounds", "counter-no-stale-reads"),
 }
 OTHER_CHECKS = {"register": ("convergence", "cache-reads"), "set": ("convergence",), "counter": ("convergence",)}
@@ -272,6 +272,56 @@ def test_a_message_may_be_a_pair_whether_or_not_queues_have_names(has_names, sec
         run.then("dequeue", value=named(None), result=named(message))
     run.call("dequeue", FINAL_READ_MS, FINAL_READ_MS + 1, value=named(None), result=named(None), final=True)
     assert set(verdicts(run, ("durability", "fifo-queue", "linearizable")).values()) == {verdict}
+
+
+@pytest.mark.parametrize(
+    ("results", "verdict"),
+    [
+        ([None, 1], "pass"),
+        ([None, 1, "empty"], "pass"),
+        ([1, None], "fail"),
+        ([1, "empty"], "fail"),
+        ([None, "empty"], "fail"),
+        ([None, None, 1, "empty"], "fail"),
+        ([None, None, 1], "unknown"),
+    ],
+)
+def test_a_message_of_null_gets_a_verdict_unless_a_dequeue_may_mean_either(results, verdict):
+    run = RecordingBuilder(workload="queue").then("enqueue", value=None).then("enqueue", value=1)
+    for result in results:
+        run.then("dequeue", "fail:empty") if result == "empty" else run.then("dequeue", result=result)
+    assert run.check("fifo-queue").result == verdict
+
+
+@pytest.mark.parametrize("name", [None, "q"])
+def test_a_queue_that_fails_as_empty_while_it_has_a_null_is_not_linearizable(name):
+    run = RecordingBuilder(workload="mine.py", semantics=Semantics.with_usual_names("queue", is_keyed=bool(name)))
+    null = name and [name, None]
+    run.then("enqueue", value=null).then("dequeue", "fail:empty", value=null)
+    assert run.check("linearizable").result == "fail"
+
+
+def test_a_dequeue_of_null_before_any_such_message_found_the_queue_empty():
+    run = RecordingBuilder(workload="queue").then("dequeue", result=None).then("enqueue", value=None)
+    assert run.then("dequeue", result=None).check("fifo-queue").result == "pass"
+
+
+@pytest.mark.parametrize(("final_a", "final_b", "lost"), [([1], [2, 3], 0), ([], [2], 2), ([1], [], 2)])
+def test_set_full_counts_the_lost_elements_of_all_keys(final_a, final_b, lost):
+    run = RecordingBuilder(nodes=1, workload="mine.py", semantics=Semantics.with_usual_names("set"))
+    for element in (["a", 1], ["b", 2], ["b", 3]):
+        run.then("add", value=element)
+    for key, elements in (("a", final_a), ("b", final_b), ("never added to", [])):
+        run.call("read", FINAL_READ_MS, FINAL_READ_MS + 1, value=[key, None], result=[key, elements], final=True)
+    result = run.check("set-full")
+    assert result.result == ("fail" if lost else "pass")
+    assert (result.counts["lost"], sum(each.amount for each in result.damage)) == (lost, lost)
+
+
+def test_an_element_of_another_key_fails_set_full():
+    run = RecordingBuilder(workload="mine.py", semantics=Semantics.with_usual_names("set"))
+    run.then("add", value=["a", 1]).then("read", value=["b", None], result=["b", [1]])
+    assert run.check("set-full").result == "fail"
 
 
 def test_a_transaction_may_write_null():

@@ -10,10 +10,14 @@ from chaosctl.recording.recording import Recording
 
 def why_undecodable(recording: Recording) -> CheckResult | None:
     """Return an unknown result that cites the first such call, or None if all calls could be decoded."""
-    calls = decoded_history(as_registers(recording)).undecodable
-    if not calls:
+    history = decoded_history(as_registers(recording))
+    if history.ambiguous:
+        why = "A dequeue returned null, which may be a message of null, or mean that the queue was empty."
+        result = untested(why, operation_evidence(history.ambiguous[0].last, "the dequeue returned null"))
+        return result.with_advice("Enqueue any message but null, or record a dequeue of nothing as a failure.")
+    if not history.undecodable:
         return None
-    call = calls[0]
+    call = history.undecodable[0]
     has_result = call.verb in READING_VERBS and call.outcome == "ok"
     part, row = ("result", call.last) if has_result else ("argument", call.invoked)
     semantics = declaration_of(recording)
@@ -21,6 +25,4 @@ def why_undecodable(recording: Recording) -> CheckResult | None:
     found = f"{row.f} has the {part} {value_text(row.value)}"
     why = f"The operation {found}, which does not fit `{call.verb}` of a {semantics.data_type} {keys}."
     result = untested(why, operation_evidence(row, found))
-    if call.verb == "enqueue":
-        return result.with_advice("Enqueue any message but null, which a dequeue returns for an empty queue.")
     return result.with_advice("Correct the `semantics` of the workload.")

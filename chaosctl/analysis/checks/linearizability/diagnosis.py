@@ -272,6 +272,6 @@ def _call_evidence(key: Hashable, call: Call, end_row: int, remark: str) -> Evid
 
 def _state_text(state: object) -> str:
     """Format a state. Sets are sorted, so that equal states look equal."""
-    if isinstance(state, frozenset):
-        return value_text(sorted(state, key=value_text))
+    if type(state) is frozenset:  # `hashable` turns a JSON object into a subclass.
+        return value_text(tuple(sorted(state, key=value_text)))
     return value_text(state)

@@ -23,7 +23,7 @@ from enum import Enum, auto
 from typing import Any, ClassVar
 
 from chaosctl.analysis.facts.data.micro_ops import READS, WRITES
-from chaosctl.analysis.facts.data.values import hashable, is_integer
+from chaosctl.analysis.facts.data.values import StrictValue, hashable, is_integer
 
 IMPOSSIBLE: Hashable = object()
 """Returned by `Model.apply` if the state contradicts the operation's result."""
@@ -31,8 +31,10 @@ IMPOSSIBLE: Hashable = object()
 ANY_ANSWER: Hashable = object()
 """The result of an indeterminate operation, which matches every state."""
 
+NO_MESSAGE = StrictValue(None)
+"""The result of a dequeue that has reported an empty queue as a failure. Unlike null, it cannot be a message."""
 
-EMPTY_ANSWERS = (None, (), "")
+EMPTY_ANSWERS = (None, (), "", NO_MESSAGE)
 """Answers that even a system without storage would give."""
 
 
@@ -340,6 +342,8 @@ class Queue(Model):
             return (*state, value)
         if value is ANY_ANSWER:  # An indeterminate dequeue takes whatever is oldest.
             return state[1:]
+        if value == NO_MESSAGE:
+            return IMPOSSIBLE if state else state
         oldest = state[0] if state else None
         return state[1:] if oldest == value else IMPOSSIBLE
 

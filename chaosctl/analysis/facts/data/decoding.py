@@ -6,13 +6,16 @@
     set without keys        read, ok with [1, 2]          shows 1 and 2
     queue without keys      dequeue, ok with [1, 2]       shows the one message [1, 2]
 
-The form of a value never decides what it means, so any JSON is a legal key or value. The exception is a message of
-null, because a dequeue of null says that the queue is empty. Other data types have their decoders in `micro_ops.py`,
-`log_messages.py`, `locks.py`, `records/records.py` and `transactions/account_entries.py`.
+The form of a value never decides what it means, so any JSON is a legal key or value. But a dequeue of null may be a
+message or an empty queue, and only the rest of the history can tell which. Other data types have their decoders in
+`micro_ops.py`, `log_messages.py`, `locks.py`, `records/records.py` and `transactions/account_entries.py`.
 """
 
+import dataclasses
 import re
+from bisect import bisect_left
 from collections.abc import Hashable, Sequence
+from operator import attrgetter
 from typing import Any
 
 import msgspec
@@ -20,8 +23,10 @@ import msgspec
 from chaosctl.analysis.facts.data.undeclared import declaration_of
 from chaosctl.analysis.facts.data.values import hashable, is_integer, is_pair
 from chaosctl.recording.calls import Call, calls_of
-from chaosctl.recording.recording import Recording, cached_per_recording
+from chaosctl.recording.recording import Recording, RunInfo, cached_per_recording
+from chaosctl.recording.records import BEFORE_FIRST_ROW, Operation
 from chaosctl.recording.semantics import VERBS, DataType, Semantics, Verb, verb_of
+from chaosctl.support.grouping import grouped
 
 ONLY_KEY = ""
 """The key in workloads that have a single object."""
@@ -61,6 +66,8 @@ class DecodedHistory(msgspec.Struct):
     accesses: list[Access]
     undecodable: list[Call]
     """The updates and the successful reads whose values do not have the declared form."""
+    ambiguous: list[Call]
+    """The dequeues of null that may have taken such a message, or found the queue empty."""
 
 
 @cached_per_recording
@@ -68,7 +75,7 @@ def decoded_history(recording: Recording) -> DecodedHistory:
     """Decode each call. A read that has no result, and does not name its key either, says nothing and is left out."""
     semantics = declaration_of(recording)
     has_siblings = recording.info.contract.keeps_siblings
-    history = DecodedHistory([], [])
+    history = DecodedHistory([], [], [])
     for call in object_calls(recording):
         if call.invoked.f not in semantics.verbs and call.invoked.f in recording.info.load.read_only:
             continue
@@ -81,7 +88,37 @@ def decoded_history(recording: Recording) -> DecodedHistory:
             history.accesses.append(access)
         elif verb != "read" or call.outcome == "ok":
             history.undecodable.append(call)
+    if semantics.data_type == "queue":
+        history.ambiguous = _decode_null_messages(recording, history.accesses)
     return history
+
+
+def split_recording(recording: Recording) -> dict[Hashable, Recording]:
+    """Return the history of each key as one without keys, for a check that knows only a single object."""
+    info = recording.info
+    semantics = msgspec.structs.replace(declaration_of(recording), is_keyed=False)
+    recordings = {}
+    for key, accesses in grouped(decoded_history(recording).accesses, attrgetter("key")).items():
+        rows = []
+        for access in accesses:
+            for row in access.call.rows:
+                is_answer = row.type == "ok" and access.verb in READING_VERBS
+                rows.append(msgspec.structs.replace(row, value=access.answer if is_answer else access.argument))
+        rows.sort(key=attrgetter("index"))
+        own = msgspec.structs.replace(info, semantics=semantics, initial=info.initial_value(key), initial_by_key={})
+        recordings[key] = with_rows(recording, rows, own)
+    return recordings
+
+
+def with_rows(recording: Recording, operations: list[Operation], info: RunInfo) -> Recording:
+    """Return the recording with another history and its declaration."""
+    return dataclasses.replace(
+        recording,
+        operations=operations,
+        info=info,
+        # The model checker ignores a check that touches the message log, and a plain copy of this field would do so.
+        messages=lambda: recording.messages(),  # noqa: PLW0108 - see above.
+    )
 
 
 def object_calls(recording: Recording) -> list[Call]:
@@ -115,14 +152,12 @@ def _decode_update(call: Call, verb: Verb, semantics: Semantics) -> Access | Non
 
 def _is_valid_argument(data_type: DataType, verb: Verb, argument: object) -> bool:
     match data_type, verb:
-        case ("register", "write" | "delete") | ("set", "add" | "remove"):
+        case ("register", "write" | "delete") | ("set", "add" | "remove") | ("queue", "enqueue"):
             return True
         case "register", "cas":
             return is_pair(argument)
         case "counter", "add":
             return is_integer(argument)
-        case "queue", "enqueue":
-            return argument is not None
     return False
 
 
@@ -172,3 +207,48 @@ def _fails_as_empty(call: Call) -> bool:
     if isinstance(reason, str):
         return EMPTY_QUEUE_ERROR.fullmatch(reason) is not None
     return call.verb == "dequeue"
+
+
+def _decode_null_messages(recording: Recording, accesses: list[Access]) -> list[Call]:
+    """Mark the dequeues of null that took a message of null. Return those that may also have found nothing.
+
+    Such a dequeue found nothing if no null was sent before its response. Otherwise it took a message if the clients
+    report an empty queue as a failure, or if a null must have been waiting: more were acknowledged before it began
+    than the other calls can have taken.
+    """
+    is_empty_a_failure = any(access.is_empty and access.call.outcome == "fail" for access in accesses)
+    ambiguous = []
+    for key, own in grouped(accesses, attrgetter("key")).items():
+        initial = [BEFORE_FIRST_ROW for message in recording.info.initial_value(key) or () if message is None]
+        sent = [each.call for each in own if each.verb == "enqueue" and each.written is None]
+        first_sent_row = min(initial + [call.invoked.index for call in sent if call.outcome != "fail"], default=None)
+        if first_sent_row is None:
+            continue
+        acknowledged = [call.last.index for call in sent if call.outcome == "ok" and not call.is_deferred]
+        acknowledged_rows = sorted(initial + acknowledged)
+        dequeues = [each for each in own if _is_dequeue_of_null(each) and each.call.last.index > first_sent_row]
+        taker_rows = sorted([each.call.invoked.index for each in dequeues] + _other_takers_of_null(own))
+        for dequeue in dequeues:
+            waiting = bisect_left(acknowledged_rows, dequeue.call.invoked.index)
+            takers = bisect_left(taker_rows, dequeue.call.last.index)  # The dequeue itself is one of them.
+            if is_empty_a_failure or takers <= waiting:
+                dequeue.shown, dequeue.is_empty = (None,), False
+            else:
+                ambiguous.append(dequeue.call)
+    return ambiguous
+
+
+def _is_dequeue_of_null(access: Access) -> bool:
+    return access.verb == "dequeue" and access.call.outcome == "ok" and access.answer is None
+
+
+def _other_takers_of_null(accesses: list[Access]) -> list[int]:
+    """Return the row at which each drain and each indeterminate dequeue began, once for each null that it may have."""
+    rows = []
+    for access in accesses:
+        if access.verb != "enqueue" and access.call.outcome == "info":
+            most_taken = len(accesses) if access.verb == "drain" else 1
+        else:
+            most_taken = access.shown.count(None)
+        rows += [access.call.invoked.index] * most_taken
+    return rows

@@ -22,13 +22,12 @@ Five rules do that. A key-value store needs only the first, and a set only the o
 Rows keep their index, time and operation name, so evidence still cites the recorded history.
 """
 
-import dataclasses
 from collections.abc import Iterator
 from operator import attrgetter
 
 from msgspec.structs import replace
 
-from chaosctl.analysis.facts.data.decoding import Access, decoded_history
+from chaosctl.analysis.facts.data.decoding import Access, decoded_history, with_rows
 from chaosctl.analysis.facts.data.deletes import MISSING, by_effect, is_conflict
 from chaosctl.analysis.facts.data.values import StrictValue
 from chaosctl.analysis.facts.records.records import RecordHistory, RecordIndex, records_of
@@ -79,7 +78,7 @@ def _translated(recording: Recording) -> Recording | None:
     as_writes: dict[Verb, Verb] = {"create": "write", "update": "write", "delete": "write"}
     verbs = {name: as_writes.get(verb, verb) for name, verb in info.semantics.verbs.items() if verb != "list"}
     semantics = declare("register", verbs, info.semantics.is_keyed)
-    return _with_rows(recording, sorted(rows, key=attrgetter("index")), replace(info, semantics=semantics))
+    return with_rows(recording, sorted(rows, key=attrgetter("index")), replace(info, semantics=semantics))
 
 
 def _with_effects_of_removals(recording: Recording) -> Recording | None:
@@ -90,17 +89,7 @@ def _with_effects_of_removals(recording: Recording) -> Recording | None:
             restated[call.last.index] = removal.last
     if not restated:
         return None
-    return _with_rows(recording, [restated.get(row.index, row) for row in recording.operations], recording.info)
-
-
-def _with_rows(recording: Recording, operations: list[Operation], info: RunInfo) -> Recording:
-    return dataclasses.replace(
-        recording,
-        operations=operations,
-        info=info,
-        # The model checker ignores a check that touches the message log, and a plain copy of this field would do so.
-        messages=lambda: recording.messages(),  # noqa: PLW0108 - see above.
-    )
+    return with_rows(recording, [restated.get(row.index, row) for row in recording.operations], recording.info)
 
 
 # Key-value stores.

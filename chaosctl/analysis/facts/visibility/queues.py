@@ -33,7 +33,7 @@ from chaosctl.support.units import END_OF_TIME
 def compare_queue(recording: Recording) -> Visibility:
     """Compare the dequeues of each queue with its enqueues. If one cannot be decoded, it might explain any other."""
     history = decoded_history(recording)
-    accesses_by_key = {} if history.undecodable else grouped(history.accesses, attrgetter("key"))
+    accesses_by_key = {} if history.undecodable or history.ambiguous else grouped(history.accesses, attrgetter("key"))
     visibility = Visibility([], [], lost=set(), reads_whole_keys=False)
     for queue in map(_compare_one_queue, accesses_by_key.values()):
         visibility.writes += queue.writes
