@@ -18,7 +18,7 @@ import msgspec
 
 from chaosctl.analysis.checks import OBJECT_CHECKS, QUEUE_CHECKS
 from chaosctl.analysis.checks.consistency.objects import split_by_key
-from chaosctl.analysis.checks.evidence import count_text, value_text
+from chaosctl.analysis.checks.each_key import worst_of_keys
 from chaosctl.analysis.checks.linearizability.models import Model, Mutex, ReentrantMutex
 from chaosctl.analysis.facts.transactions.balances import opening_balances
 from chaosctl.analysis.findings.result import CheckResult, Verdict, untested
@@ -55,11 +55,14 @@ def check_history(path: Path, options: HistoryOptions) -> CheckedHistory:
         _require_known("model", options.data_type, DATA_TYPES)
 
     imported = import_history(path)
-    history, results = _judge(path, imported, options)
+    history, results, without_keys = _judge(path, imported, options)
     notes = list(history.notes)
     if history.assumptions:
-        notes.append(f"Assumed: {'; '.join(history.assumptions)}.")
-    if _has_failure(results):
+        guesses = [f"{guess} (change with {option})" for option, guess in history.assumptions.items()]
+        notes.append(f"Assumed: {'; '.join(guesses)}.")
+    if without_keys:  # A hint would hold in only one of the two readings, and could hide a bug in the other.
+        notes += _notes_on_two_readings(without_keys)
+    elif _has_failure(results):
         notes += _initial_hints(path, imported, options, history)
         notes += _lock_hints(history)
 
@@ -85,6 +88,8 @@ def _require_known(option: str, name: str, valid_names: Collection[str]) -> None
 class _Judged(NamedTuple):
     history: PreparedHistory
     results: dict[str, CheckResult]
+    without_keys: dict[str, CheckResult]
+    """The results of the second reading, if the rows allow two."""
 
 
 def _judge(path: Path, imported: ImportedHistory, options: HistoryOptions) -> _Judged:
@@ -95,13 +100,14 @@ def _judge(path: Path, imported: ImportedHistory, options: HistoryOptions) -> _J
     if not imported.sorted_by_time:
         invalid = untested("Sorted by time, the rows are not a valid history.")
         advice = "Correct the times, or remove them if the order is right."
-        return _Judged(by_rows.history, dict.fromkeys(by_rows.results, invalid.with_advice(advice)))
+        return by_rows._replace(results=dict.fromkeys(by_rows.results, invalid.with_advice(advice)))
 
     # Reports show this history, because only in it does each row have the time that the file gives it.
     recording = replace(imported.recording, operations=imported.sorted_by_time)
     same_checks = replace(options, checks=tuple(by_rows.results))
-    history, by_time = _judge_readings(path, replace(imported, recording=recording), same_checks)
-    return _Judged(history, {name: _if_orders_agree(by_rows.results[name], by_time[name]) for name in by_time})
+    by_time = _judge_readings(path, replace(imported, recording=recording), same_checks)
+    agreed = {name: _if_orders_agree(by_rows.results[name], result) for name, result in by_time.results.items()}
+    return by_time._replace(results=agreed)
 
 
 def _judge_readings(path: Path, imported: ImportedHistory, options: HistoryOptions) -> _Judged:
@@ -111,9 +117,21 @@ def _judge_readings(path: Path, imported: ImportedHistory, options: HistoryOptio
         results = {name: _run_check(name, history) for name in options.checks}
     else:
         results = _run_default_checks(history)
-    for other in others:
-        results = {name: _if_readings_agree(result, _run_check(name, other)) for name, result in results.items()}
-    return _Judged(history, results)
+    if not others:
+        return _Judged(history, results, without_keys={})
+    without_keys = {name: _run_check(name, others[0]) for name in results}
+    agreed = {name: _if_readings_agree(result, without_keys[name]) for name, result in results.items()}
+    assumptions = {option: guess for option, guess in history.assumptions.items() if option != "--no-keyed"}
+    return _Judged(replace(history, assumptions=assumptions), agreed, without_keys)
+
+
+def _notes_on_two_readings(without_keys: dict[str, CheckResult]) -> list[str]:
+    both = (
+        "The values may or may not have keys, so chaosctl has checked both readings, and shows the one with keys. "
+        "Choose with --keyed or --no-keyed."
+    )
+    failures = [result for result in without_keys.values() if result.result is Verdict.FAIL]
+    return [both, *(f"Without keys: {failure.claim}" for failure in failures)]
 
 
 def _if_readings_agree(with_keys: CheckResult, without_keys: CheckResult) -> CheckResult:
@@ -164,7 +182,7 @@ def _run_check(name: str, history: PreparedHistory) -> CheckResult:
         return judge_check(name, history.recording)
 
     recording_by_key = _single_objects(history, history.model)
-    return _worst_of_keys({key: judge_check(name, recording) for key, recording in recording_by_key.items()})
+    return worst_of_keys({key: judge_check(name, recording) for key, recording in recording_by_key.items()})
 
 
 def _single_objects(history: PreparedHistory, model: Model) -> dict[Any, Recording]:
@@ -174,16 +192,6 @@ def _single_objects(history: PreparedHistory, model: Model) -> dict[Any, Recordi
     for key, recording in split_by_key(history.recording, model).items():
         recordings[key] = replace(recording, info=msgspec.structs.replace(recording.info, semantics=semantics))
     return recordings
-
-
-def _worst_of_keys(result_by_key: dict[Any, CheckResult]) -> CheckResult:
-    """Return the result of the first key with the worst verdict, and say how many other keys share it."""
-    worst_verdict = Verdict.worst([check.result for check in result_by_key.values()])
-    first_key, *other_keys = [key for key, check in result_by_key.items() if check.result is worst_verdict]
-    result = result_by_key[first_key]
-    if other_keys:
-        result = result.with_detail(f"The verdict on {count_text(len(other_keys), 'other key')} is the same.")
-    return result.with_reason(result.reason._replace(claim=f"Key {value_text(first_key)}: {result.claim}"))
 
 
 # Options that may explain a failure, if it comes from a wrong assumption and not from a bug.

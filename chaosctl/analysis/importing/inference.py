@@ -18,7 +18,7 @@ from chaosctl.analysis.facts.data.micro_ops import READS
 from chaosctl.analysis.importing import keys
 from chaosctl.analysis.importing.data_types import DATA_TYPES, KeyForm, choose_data_type
 from chaosctl.analysis.importing.formats import ImportedHistory
-from chaosctl.analysis.importing.initial_values import unwritten_values, with_initial_values
+from chaosctl.analysis.importing.initial_values import require_known_keys, unwritten_values, with_initial_values
 from chaosctl.analysis.importing.shapes import with_writes_as_adds, writes_add_to_set
 from chaosctl.recording.calls import Call, calls_of
 from chaosctl.recording.recording import Recording
@@ -53,8 +53,8 @@ class PreparedHistory:
     """Whether there are many independent objects, and each value is [key, value]."""
     notes: list[str]
     """Sentences for the user about how the file was read."""
-    assumptions: list[str]
-    """Each guess, with the option that overrides it."""
+    assumptions: dict[str, str]
+    """Each guess, by the option that overrides it."""
 
 
 def readings_of(path: Path, imported: ImportedHistory, options: HistoryOptions) -> list[PreparedHistory]:
@@ -72,6 +72,9 @@ def readings_of(path: Path, imported: ImportedHistory, options: HistoryOptions) 
             errors.append(error)
     if not readings:
         raise errors[0]
+    if options.initial_json:
+        for reading in readings:
+            require_known_keys(reading.recording.info.initial_by_key, calls, reading.data_type)
     return readings
 
 
@@ -116,9 +119,9 @@ def _read_as(path: Path, imported: ImportedHistory, options: HistoryOptions, *, 
         has_keys = False
     is_keyed = has_keys and data_type.keys is KeyForm.IN_PAIRS
     model = data_type.new_model(has_keys=has_keys)
-    assumptions = [] if options.data_type else [f"the model is {name} (change with --model)"]
+    assumptions = {} if options.data_type else {"--model": f"the model is {name}"}
     if options.keyed is None:
-        assumptions += _key_assumptions(calls, data_type.keys, has_keys=has_keys)
+        assumptions |= _key_assumptions(calls, data_type.keys, has_keys=has_keys)
 
     semantics = data_type.semantics(has_keys=has_keys)
     info = msgspec.structs.replace(recording.info, semantics=semantics, initial=imported.initial)
@@ -129,29 +132,29 @@ def _read_as(path: Path, imported: ImportedHistory, options: HistoryOptions, *, 
         if isinstance(model, MultiRegister):
             model.is_initial_assumed = True
         values = abbreviate([f"{key} = {value_text(value)}" for key, value in unwritten.items()])
-        assumptions.append(f"values that no client wrote existed at the start: {values} (change with --initial)")
+        assumptions["--initial"] = f"values that no client wrote existed at the start: {values}"
     recording = data_type.prepare(replace(recording, info=info))
 
     if options.null_is_unknown:
         recording = _without_nulls(recording, is_keyed=is_keyed)
     elif any(_is_null_read(row, is_keyed=is_keyed) for row in recording.operations):
-        assumptions.append("null means that no value was written (change with --null-is-unknown)")
+        assumptions["--null-is-unknown"] = "null means that no value was written"
     return PreparedHistory(recording, name, model, is_keyed, notes, assumptions)
 
 
-def _key_assumptions(calls: list[Call], form: KeyForm, *, has_keys: bool) -> list[str]:
+def _key_assumptions(calls: list[Call], form: KeyForm, *, has_keys: bool) -> dict[str, str]:
     """Describe the guess about keys, if the values leave room for another."""
     if form is KeyForm.LOCK_NAMES:
         if has_keys:
-            return ["each value names a lock (change with --no-keyed)"]
+            return {"--no-keyed": "each value names a lock"}
         if any(call.invoked.value is not None for call in calls):
-            return ["there is one lock (change with --keyed)"]
+            return {"--keyed": "there is one lock"}
     if form is KeyForm.IN_PAIRS:
         if has_keys:
-            return ["each value is [key, value] (change with --no-keyed)"]
+            return {"--no-keyed": "each value is [key, value]"}
         if any(call.outcome == "ok" for call in calls) and all(map(keys.has_key, calls)):
-            return ["each pair is one value, and has no key (change with --keyed)"]
-    return []
+            return {"--keyed": "each pair is one value, and has no key"}
+    return {}
 
 
 # Reads of null.

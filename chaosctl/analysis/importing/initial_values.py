@@ -24,6 +24,7 @@ from chaosctl.recording.calls import Call, calls_of
 from chaosctl.recording.recording import Recording, RunInfo
 from chaosctl.support.errors import BadInput
 from chaosctl.support.lookalikes import lookalike_advice, without_strings
+from chaosctl.support.text import abbreviate
 from chaosctl.support.units import END_OF_TIME
 
 
@@ -38,7 +39,7 @@ def with_initial_values(info: RunInfo, initial_json: str, data_type: str, *, is_
         raise BadInput(f"--initial: {TOO_DEEP_MESSAGE}")
 
     has_many_objects = is_keyed or DATA_TYPES[data_type].is_transactional or data_type == "bank"
-    is_by_key = has_many_objects and isinstance(initial, dict)
+    is_by_key = has_many_objects and isinstance(initial, dict) and bool(initial)
     values = initial.values() if is_by_key else [initial]
     for value in values:
         if not DATA_TYPES[data_type].accepts_initial(value):
@@ -47,6 +48,34 @@ def with_initial_values(info: RunInfo, initial_json: str, data_type: str, *, is_
     if is_by_key:
         return msgspec.structs.replace(info, initial_by_key=initial)
     return msgspec.structs.replace(info, initial=initial)
+
+
+def require_known_keys(initial_by_key: dict[str, Any], calls: list[Call], data_type: str) -> None:
+    """Raise BadInput if --initial names a key that no call uses, because the object may be meant as one value."""
+    if not initial_by_key or data_type == "bank":  # An account without transfers still counts for the total.
+        return
+    keys = [key for call in calls for key in _keys_of(call)]
+    names = dict.fromkeys(str(hashable(key)) for key in keys)
+    known = {*names, *map(str, keys)}
+    unknown = [name for name in initial_by_key if name not in known]
+    if not unknown:
+        return
+    problem = f"an object gives the values by key, but the history has no key {value_text(unknown[0])}"
+    advice = f"Name only its keys: {abbreviate([value_text(name) for name in names])}."
+    if names and DATA_TYPES[data_type].accepts_initial(initial_by_key):
+        example = value_text({next(iter(names)): initial_by_key})
+        advice += f" If the object is itself the value, give it for each key, as in {example}."
+    raise BadInput(f"--initial: {problem}. {advice}")
+
+
+def _keys_of(call: Call) -> list[Any]:
+    """Return the keys that a call uses, in a history that has keys."""
+    content = call.invoked.value or call.last.value
+    if not isinstance(content, list):
+        return []
+    if call.invoked.f == "txn":
+        return [part[1] for part in content if isinstance(part, list) and len(part) == MICRO_OP_LENGTH]
+    return content[:1]
 
 
 # Transactions.

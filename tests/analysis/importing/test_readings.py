@@ -218,3 +218,37 @@ def test_an_increment_without_an_amount_adds_one(check, total, expected):
     increment = (0, "increment", None, None)
     history = check(sequential(increment, increment, (0, "read", None, total)), checks=["counter-bounds"])
     assert history.checks["counter-bounds"].result == expected
+
+
+@pytest.mark.parametrize("initial", [{"v": 1}, {"a": 1, "v": 1}])
+@pytest.mark.parametrize("is_transaction", [False, True])
+def test_an_initial_object_with_a_name_that_is_no_key_is_rejected_with_its_other_form(check, initial, is_transaction):
+    call = (0, "read", ["a", None], ["a", initial])
+    if is_transaction:
+        call = (0, "txn", [["r", "a", None], ["w", "a", 2]], [["r", "a", initial], ["w", "a", 2]])
+    rows = sequential(call) if is_transaction else sequential(call, (0, "write", ["a", 2], ["a", 2]))
+    with pytest.raises(BadInput, match='no key "v"') as error:
+        check(rows, initial_json=json.dumps(initial))
+    by_key = re.search(r"as in (.*)\.$", str(error.value))[1]
+    assert check(rows, initial_json=by_key).recording.info.initial_value("a") == initial
+
+
+@pytest.mark.parametrize(("first_read", "expected"), [({}, "pass"), (None, "fail")])
+def test_an_empty_initial_object_is_the_value(check, first_read, expected):
+    rows = sequential((0, "read", ["a", None], ["a", first_read]), (0, "write", ["a", 1], ["a", 1]))
+    assert verdict(check(rows, initial_json="{}")) == expected
+
+
+def test_a_failure_in_both_readings_says_so_and_has_no_hint_from_one_of_them(check):
+    updates = [("write", [1, "a"]), ("write", [2, "b"]), ("cas", [[1, "a"], [3, "c"]])]
+    history = check(sequential(*[(0, f, value, value) for f, value in updates]))
+    assert verdict(history) == "fail"
+    assert suggested_initial(history) is None
+    assert any("both readings" in note for note in history.notes)
+
+
+@pytest.mark.parametrize(("update", "state"), [("write", '{"id":7,"tags":["x"]}'), ("add", '[{"id":7,"tags":["x"]}]')])
+def test_a_valid_order_shows_an_object_as_an_object(check, update, state):
+    value = {"id": 7, "tags": ["x"]}
+    history = check(sequential((0, update, value, value), (0, "read", None, None)))
+    assert [step.state for step in history.checks["linearizable"].contradiction.order] == [state]
