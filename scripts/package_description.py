@@ -12,7 +12,7 @@ from typing import Any
 
 from hatchling.metadata.plugin.interface import MetadataHookInterface
 
-RELATIVE_LINK = re.compile(r"(?P<picture>!?)\[(?P<text>[^\]]*)\]\((?P<path>[^):#]+(?:#[^)]*)?)\)")
+RELATIVE_LINK = re.compile(r"(?P<picture>!?)\[(?P<text>[^\]]*)\]\((?P<file>[^):#]*)(?P<anchor>(?:#[^)]*)?)\)")
 
 
 class DescriptionHook(MetadataHookInterface):
@@ -32,6 +32,7 @@ def description(readme: str, repository: str, tag: str) -> str:
         if not repository:
             return "" if link["picture"] else link["text"]
         view = "raw" if link["picture"] else "blob"
-        return f"{link['picture']}[{link['text']}]({repository}/{view}/{tag}/{link['path']})"
+        file = link["file"] or "README.md"
+        return f"{link['picture']}[{link['text']}]({repository}/{view}/{tag}/{file}{link['anchor']})"
 
     return RELATIVE_LINK.sub(replace, readme)
