@@ -143,4 +143,5 @@ def _largest_written(value_by_path: dict[KeyPath, float], diagnostics: Diagnosti
 
 
 def _excess_text(seconds: float) -> str:
-    return f"{seconds / 3600:,.1f} h, but the limit of a derived time is {duration_words(MAX_DERIVED_S)}."
+    hours = f"{seconds / 3600:,.1f}".removesuffix(".0")
+    return f"{hours} h, but the limit of a derived time is {duration_words(MAX_DERIVED_S)}."

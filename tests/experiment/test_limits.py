@@ -138,11 +138,11 @@ def error_of(text: str):
 @pytest.mark.parametrize(
     ("lines", "path", "limit"),
     [
-        ('disk.sync = "1000h"', "disk.sync", "6h"),
-        ('network.latency = "1h"', "network", "6h"),
-        ('workload.timeout = "1h"', "workload.timeout", "6h"),
+        ('disk.sync = "1000h"', "disk.sync", "6 h"),
+        ('network.latency = "1h"', "network", "6 h"),
+        ('workload.timeout = "1h"', "workload.timeout", "6 h"),
         ('workload.timeout = "0.1ns"', "workload.timeout", "1ns"),
-        ('workload = { retries = 20, backoff = "1s" }', "workload.backoff", "6h"),
+        ('workload = { retries = 20, backoff = "1s" }', "workload.backoff", "6 h"),
         ('duration = "1000h"', "duration", "500,000"),
         ('duration = "1m"\nworkload.rate = 500_000', "workload.rate", "500,000"),
         ('system.options.heartbeat_interval = "1ns"', "system.options.heartbeat_interval", "1,000,000"),

@@ -159,7 +159,9 @@ def test_a_command_for_one_experiment_names_compare(command):
 def test_validate_lists_the_designs_and_the_faults():
     result = chaosctl(f"validate {write()}")
     assert result.exit_code == ExitCode.PASSED
-    assert {"cold", "warm", "leader", "node", "4h", "15m"} <= set(result.output.split())
+    assert {"cold", "warm", "leader", "node"} <= set(result.output.split())
+    assert "4 h" in result.output
+    assert "15 min" in result.output
 
 
 @pytest.mark.thorough

@@ -245,5 +245,5 @@ def test_a_real_server_gets_a_warning_if_its_elections_cannot_succeed_in_time(se
     plan = plan_of(FIVE_REGIONS, overrides=[f'system.service={{ kind = "etcd", settings = {{ {settings} }} }}'])
     warning = plan.describe_run(load_end_ns=1, end_ns=2, is_simulated=False).timing.timeout_warning
 
-    assert ("200ms expires within a round trip of 300 ms between n4 (asia) and n5 (brazil)" in warning) is is_warned
+    assert ("200 ms expires within a round trip of 300 ms between n4 (asia) and n5 (brazil)" in warning) is is_warned
     assert bool(warning) is is_warned

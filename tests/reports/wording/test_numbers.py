@@ -57,6 +57,9 @@ def test_a_range_contains_its_bounds_and_lies_on_their_side_of_the_limit(case):
 @example(("s", 1.9996, 2, 2))
 def test_a_lower_bound_is_true_and_has_no_upper_end(case):
     unit, value, limit, _ = case
+    if not value:
+        assert "unknown" in at_least_text(value, unit, [limit])
+        return
     low, high = shown(at_least_text(value, unit, [limit]), unit)
     assert low <= value < high == float("inf")
     assert side(low, limit) == side(value, limit)

@@ -122,7 +122,7 @@ def test_the_keys_of_the_load_survive_the_saved_experiment():
     ("pattern", "keys", "key", "problem"),
     [
         ("single", 'stages = [{ duration = "1s", rate = 5 }]', "stages", "needs `rate`"),
-        ("single", 'rate = 1, stages = [{ duration = "5s", rate = 5 }]', "stages", "take 5s, but the workload runs"),
+        ("single", 'rate = 1, stages = [{ duration = "5s", rate = 5 }]', "stages", "take 5 s, but the workload runs"),
         ("single", 'arrivals = "poisson", clients = 3', "arrivals", "needs `rate`"),
         ("single", "retries = 1, clients = 3", "retries", "needs `rate`"),
         ("single", 'rate = 1, backoff = "1s"', "backoff", "needs `retries`"),
