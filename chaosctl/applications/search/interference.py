@@ -122,9 +122,9 @@ class InterferenceGuard:
         self._take_back_results(affected, since_s)
 
         basis = self._schedule.basis
-        is_plan_in_doubt = basis is not None and basis.ended_s >= since_s
+        is_plan_suspect = basis is not None and basis.ended_s >= since_s
         is_plan_in_use = bool(self._pool.active() or self._pool.results(Duty.PLAN))
-        if is_plan_in_doubt and not is_plan_in_use:
+        if is_plan_suspect and not is_plan_in_use:
             self._schedule.discard_plan()
 
         remaining_count = max(1, len(self._pool.active(Duty.PLAN)))
@@ -139,11 +139,11 @@ class InterferenceGuard:
         for worker in workers:
             if not worker.ran_concurrently:
                 continue
-            doubtful = {name for name, time_s in worker.result_times_s.items() if time_s >= since_s}
-            if worker.has_ended and not doubtful:
+            suspect_trials = {name for name, time_s in worker.result_times_s.items() if time_s >= since_s}
+            if worker.has_ended and not suspect_trials:
                 continue
             worker.is_disturbed = True
-            worker.results = [result for result in worker.results if result.trial.name not in doubtful]
+            worker.results = [result for result in worker.results if result.trial.name not in suspect_trials]
             if worker.has_ended:
                 # This reads back only the trials that we have just kept, and may drop more: in a disturbed run, even
                 # earlier trials may not count, which only the recording shows (`counted_trials`).

@@ -162,13 +162,17 @@ def _missing_kinds(recording: Recording) -> list[str]:
     faults = [row.fault for row in recording.faults if row.phase == "applied"]
     stops = {fault.stop_kind for fault in faults if isinstance(fault, Crash)}
     stops |= {restart.stop for restart in events_of(recording, LastRestart)}
+
+    def has(kind: type) -> bool:
+        return any(isinstance(fault, kind) for fault in faults)
+
     is_covered = {
         "crash": "crash" in stops or "power cut" in stops,
-        "partition": any(isinstance(fault, Partition) for fault in faults),
+        "partition": has(Partition),
         "SIGTERM": "graceful shutdown" in stops or any(row.is_upgrade for row in recording.faults),
         "power cut": "power cut" in stops,
-        "pause": any(isinstance(fault, Pause) for fault in faults),
-        "delay": any(isinstance(fault, Delay) for fault in faults),
+        "pause": has(Pause),
+        "delay": has(Delay),
     }
     if len(recording.info.nodes) == 1:  # It has no links to other nodes.
         del is_covered["partition"], is_covered["delay"]

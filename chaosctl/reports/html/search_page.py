@@ -43,11 +43,11 @@ def search_page(search: FinishedSearch) -> str:
     """Return the page, for a folder beside the runs. Also write a page for each of its runs that still exists."""
     screen, whole = search.screen(), search.screen(show_all=True)
     links = {run: write_run_page(run, search.folder / "search") for run in search.kept_runs()}
-    failed_seeds, told = [], list(screen.notes)
+    failed_seeds, shown_notes = [], list(screen.notes)
     document = search.runs_document
     if document and not document["swarm"]:  # A seed alone does not repeat a run of `explore`.
         failed_seeds = list(seeds_of_sweep(document, search.folder))
-        told += notes_on_groups(document)
+        shown_notes += notes_on_groups(document)
     html = render_template(
         "search.html.j2",
         title=f"{screen.headline.label}: {screen.headline.name}",
@@ -55,7 +55,10 @@ def search_page(search: FinishedSearch) -> str:
         failed_seeds=failed_seeds,
         links=links,
         roles=search.roles_of_runs(),
-        notes=[*(note for note in whole.notes if note not in told), *(_whole_lists(document) if document else ())],
+        notes=[
+            *(note for note in whole.notes if note not in shown_notes),
+            *(_whole_lists(document) if document else ()),
+        ],
         table=whole.table if whole.table != screen.table else None,
     )
     return stamped(html, stamp_of_search(search))

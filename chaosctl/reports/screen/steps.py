@@ -108,12 +108,20 @@ def steps_of(run: StoredRun) -> list[StepLine]:
     if evidence and not check.damage:  # The answer then has the claim.
         findings = [moment for moment in findings if moment.text != as_clause(check.claim)]
 
+    chosen = _most_important(evidence, findings, faults, reactions)
+    return [StepLine(_when(run, moment.time_ns), printable(moment.text)) for moment in chosen]
+
+
+def _most_important(
+    evidence: list[_Moment], findings: list[_Moment], faults: list[_Moment], reactions: list[_Moment]
+) -> list[_Moment]:
+    """Return at most MAX_STEPS of these moments, in the order of time."""
     # The two ends of the evidence make the violation. Then each source gets a turn before any gets the rest.
     ends = [*findings, *evidence[-1:], *evidence[:1]]
     by_priority = [*ends, *faults[:2], *evidence, *reactions[:1], *faults, *reactions]
     chosen = list(dict.fromkeys(by_priority))[:MAX_STEPS]
     chosen.sort(key=lambda moment: (moment.time_ns, moment.place, evidence.index(moment) if moment in evidence else 0))
-    return [StepLine(_when(run, moment.time_ns), printable(moment.text)) for moment in chosen]
+    return chosen
 
 
 def _when(run: StoredRun, time_ns: int) -> str:

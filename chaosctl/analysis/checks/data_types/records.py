@@ -6,7 +6,8 @@
 from collections import Counter, defaultdict
 from collections.abc import Iterator
 from enum import Enum
-from itertools import takewhile
+from itertools import chain, takewhile
+from operator import attrgetter
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -120,7 +121,7 @@ def judge_repeats(recording: Recording) -> CheckResult:
         attempts = [call for call in record.attempts[value] if not record.may_be_deleted_by(call)]
         verb = "create" if value == record.name else "update"
         listed = _second_in_list(recording, record) if verb == "create" else None
-        if not listed and (len(attempts) < 2 or all(call.outcome != "ok" for call in attempts)):
+        if not listed and not _is_acknowledged_repeat(attempts):
             continue
         repeated[verb] += 1
         if verb == "create":
@@ -135,11 +136,21 @@ def judge_repeats(recording: Recording) -> CheckResult:
     if not effects:
         why = f"{count_text(repeated.total(), 'write')} sent again had no second effect."
         return passed(why, repeated=repeated.total())
-    damages = [
-        Damage.of_cases((each.time_ns for each in cases), f"repeated {verb}", "applied twice", out_of=repeated[verb])
-        for verb, cases in effects.items()
-    ]
-    first = min((each for cases in effects.values() for each in cases), key=lambda each: each.time_ns)
+    return _report_second_effects(effects, repeated)
+
+
+def _is_acknowledged_repeat(attempts: list[Call]) -> bool:
+    """Return whether a write was sent more than once, and acknowledged at least once."""
+    return len(attempts) > 1 and any(call.outcome == "ok" for call in attempts)
+
+
+def _report_second_effects(effects: dict[str, list[_SecondEffect]], repeated: Counter[str]) -> CheckResult:
+    """Return a violation that cites the earliest of the effects. Both arguments go by verb."""
+    damages = []
+    for verb, cases in effects.items():
+        times_ns = [each.time_ns for each in cases]
+        damages.append(Damage.of_cases(times_ns, f"repeated {verb}", "applied twice", out_of=repeated[verb]))
+    first = min(chain.from_iterable(effects.values()), key=attrgetter("time_ns"))
     why = f"A request for {_record_name(first.record)} was applied again, although it had the same {{id}}."
     finding = violated(why, *first.evidence, repeated=repeated.total()).with_damage(*damages)
     if not first.creates:
@@ -210,16 +221,22 @@ def _reversions(record: RecordHistory, update: Call) -> Iterator[tuple[Call, Cal
     """Yield each read of an update's value, preceded by the last call that showed a newer value at the same node."""
     value = update.invoked.value[1]
     sightings = [call for call in record.calls if _shows_value(record, call)]
-    done_index = update.last.index
-    if any(call.is_deferred for call in record.attempts[value]):
-        done_index = min((call.last.index for call in sightings if call.result[1] == value), default=END_OF_TIME)
+    own_sightings = [call for call in sightings if call.result[1] == value]
+    done_index = _done_index(update, record.attempts[value], own_sightings)
     newer_values = [each for each, calls in record.attempts.items() if calls[0].invoked.index > done_index]
     newer_sightings = [call for call in sightings if call.result[1] in newer_values]
-    for read in sightings:
-        if read.verb == "read" and read.result[1] == value:
+    for read in own_sightings:
+        if read.verb == "read":
             earlier = [call for call in newer_sightings if _precedes_at_one_node(call, read)]
             if earlier:
                 yield earlier[-1], read
+
+
+def _done_index(update: Call, attempts: list[Call], sightings: list[Call]) -> int:
+    """Return the row by which an update had taken effect. If it was deferred, only a sighting of its value shows it."""
+    if any(call.is_deferred for call in attempts):
+        return min((call.last.index for call in sightings), default=END_OF_TIME)
+    return update.last.index
 
 
 def _precedes_at_one_node(first: Call, second: Call) -> bool:

@@ -113,9 +113,7 @@ def scope_of_failure(recording: Recording, check: CheckResult, suspects: Sequenc
     """
     phases = Phases.of(recording)
     calls = telling_calls(recording, check)
-    times_ns = [piece.time_ns for piece in check.evidence if piece.time_ns is not None]
-    for call in calls:
-        times_ns += [row.time for row in call.rows]
+    times_ns = _evidence_times_ns(check, calls)
     in_run_ns = [time_ns for time_ns in times_ns if time_ns < phases.end_ns]
     first_ns = min(in_run_ns, default=0)
     last_ns = max(in_run_ns, default=phases.end_ns)
@@ -137,6 +135,14 @@ def scope_of_failure(recording: Recording, check: CheckResult, suspects: Sequenc
     evidence = _shown_evidence(check, calls, last_ns=max(times_ns, default=0))
     seen_ns = max(evidence.last_ns, phases.end_ns) if is_seen_at_the_end else evidence.last_ns
     return ExcerptScope(start_ns, end_ns, faults, replace(evidence, seen_ns=seen_ns))
+
+
+def _evidence_times_ns(check: CheckResult, calls: Sequence[Call]) -> list[int]:
+    """Return the times of a check's evidence, and of the rows of these calls."""
+    times_ns = [piece.time_ns for piece in check.evidence if piece.time_ns is not None]
+    for call in calls:
+        times_ns += [row.time for row in call.rows]
+    return times_ns
 
 
 def _shown_evidence(check: CheckResult, calls: list[Call], last_ns: int) -> ShownEvidence:
