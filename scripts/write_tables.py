@@ -34,7 +34,7 @@ from typing import Any
 
 from chaosctl.experiment.library import REVIEW_FOLDER
 from chaosctl.recording.files.search_documents import label_text
-from chaosctl.reports.wording.numbers import TIMED_OUT, at_least_text, bounds_text, value_text
+from chaosctl.reports.wording.numbers import TIMED_OUT, at_least_text, bounds_text, quantity_text
 
 ROOT = Path(__file__).parents[1]
 MORE_TABLES = ROOT / "tests" / "cli" / "more_tables.md"
@@ -213,7 +213,7 @@ def _cell(value: dict[str, Any] | None, statistics: Sequence[str], unit: str) ->
         return TIMED_OUT
     if value["upper_bound"] and not value["at_least"] and (statistics == ("median",) or not value[statistics[-1]]):
         return bounds_text((value["lower_bound"], value["upper_bound"]), unit)
-    write_number = at_least_text if value["at_least"] else value_text
+    write_number = at_least_text if value["at_least"] else quantity_text
     return " .. ".join(dict.fromkeys(write_number(value[name], unit) for name in statistics))
 
 

@@ -36,7 +36,7 @@ def show_search(
     if as_json:
         print_json(document)
     else:
-        print_finding(screen, search.told_run())
+        print_finding(screen, search.reported_run())
     page = None
     if as_html:
         from chaosctl.reports.html.search_page import search_page  # noqa: PLC0415 - slow to import.
@@ -72,7 +72,7 @@ def print_search_report(search: FinishedSearch, *, as_markdown: bool, show_all: 
         from chaosctl.reports.ci.markdown import screen_markdown  # noqa: PLC0415 - slow to import.
 
         print_data(screen_markdown(screen))
-    elif run := search.told_run():
+    elif run := search.reported_run():
         full.render(run, screen, standard_console(), show_all=show_all)
     else:
         print_screen(screen, standard_console(), is_whole=True)

@@ -40,7 +40,7 @@ class Command(Fault):
 
     program_keys = ("start", "end")
     runs_commands = True
-    is_told_as_event = True
+    is_shown_as_event = True
     example = 'start = ["./break.sh"], end = ["./repair.sh"], at = "1s", duration = "1s"'
 
     kind: Literal["command"] = "command"

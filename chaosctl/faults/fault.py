@@ -51,7 +51,7 @@ class Fault(FaultTable):
     noun: ClassVar[str] = ""
     """What a sentence calls it, as in "the delay ends". Default: its kind, followed by "fault"."""
     end_verb: ClassVar[str] = "ends"
-    is_told_as_event: ClassVar[bool] = False
+    is_shown_as_event: ClassVar[bool] = False
     """Whether reports describe it as an instant, such as "n2 crashes", and not as an ongoing state."""
     lifeline_notes: ClassVar[LifelineNotes | None] = None
     """What a sequence diagram notes on a target's lifeline when the fault starts and ends."""

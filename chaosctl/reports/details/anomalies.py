@@ -64,7 +64,7 @@ def found_anomalies(run: StoredRun) -> list[FoundAnomaly]:
     failed = failed_checks(run)
     anomalies: list[FoundAnomaly] = []
     for name in sorted(failed, key=lambda name: _telling_order(name, failed[name])):
-        anomalies += _anomalies_of_check(name, failed[name], counted, told=all_counted.keys())
+        anomalies += _anomalies_of_check(name, failed[name], counted, reported=all_counted.keys())
     violated_rules = [name for name, check in failed.items() if is_about_consistency(check)]
     if violated_rules and not anomalies:
         outcome = ", but the data is intact" if is_data_intact(run) else ""
@@ -87,10 +87,10 @@ def main_anomaly(run: StoredRun) -> FoundAnomaly | None:
 
 
 def _anomalies_of_check(
-    name: str, check: CheckResult, counted: dict[CountedAnomaly, Damage], told: Iterable[CountedAnomaly]
+    name: str, check: CheckResult, counted: dict[CountedAnomaly, Damage], reported: Iterable[CountedAnomaly]
 ) -> list[FoundAnomaly]:
-    """Return the counts that a failed check forbids, and the damage of its finding that no count in `told` includes."""
-    forbidden = [kind for kind in told if check.anomaly and kind in check.anomaly.counted_as]
+    """Return the counts that a failed check forbids, and the damage of its finding that `reported` lacks."""
+    forbidden = [kind for kind in reported if check.anomaly and kind in check.anomaly.counted_as]
     shown = [kind for kind in forbidden if kind in counted]
     anomalies = [FoundAnomaly(counted[kind].text, name, counted_as=kind, damage=counted[kind]) for kind in shown]
     for damage in check.damage:
@@ -214,7 +214,7 @@ def _counted_anomalies(run: StoredRun) -> dict[CountedAnomaly, Damage]:
 
 
 def _without_resurrections(run: StoredRun, counted: dict[CountedAnomaly, Damage]) -> dict[CountedAnomaly, Damage]:
-    """Return the counts without the deletes that a failed check reports as undone, so that each is told once."""
+    """Return the counts without the deletes that a failed check reports as undone, so that each is shown once."""
     if not any(map(tells_resurrection, failed_checks(run).values())):
         return counted
     visibility = visibility_of(run.recording)

@@ -56,7 +56,7 @@ from chaosctl.recording.events import events_of, node_events
 from chaosctl.recording.recording import Recording
 from chaosctl.reports.wording.fault_text import describe_damage
 from chaosctl.reports.wording.formatting import seconds_text
-from chaosctl.reports.wording.numbers import value_text
+from chaosctl.reports.wording.numbers import quantity_text
 from chaosctl.support.text import abbreviate, as_clause, printable
 from chaosctl.support.units import END_OF_TIME, NS_PER_MS, NS_PER_S
 
@@ -199,7 +199,7 @@ def _extended_faults(recording: Recording) -> Iterator[str]:
 def _drain_notes(recording: Recording) -> Iterator[str]:
     drains = drains_of(recording)
     if finished_ns := [after_ns for drain in drains for after_ns in drain.finished_after_ns]:
-        longest = value_text(max(finished_ns) / NS_PER_MS, "ms")
+        longest = quantity_text(max(finished_ns) / NS_PER_MS, "ms")
         yield f"{count_text(len(finished_ns), 'open request')} finished after SIGTERM, the last one after {longest}."
     if refused_count := sum(refused_connection_count(recording, drain) for drain in drains):
         yield f"After SIGTERM, nodes refused {count_text(refused_count, 'new connection')}."

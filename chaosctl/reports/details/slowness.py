@@ -14,7 +14,7 @@ from chaosctl.analysis.metrics.demand import Slice, demand_of
 from chaosctl.analysis.metrics.latencies import latencies_by_slice
 from chaosctl.recording.calls import Call
 from chaosctl.recording.recording import Recording
-from chaosctl.reports.wording.numbers import value_text
+from chaosctl.reports.wording.numbers import quantity_text
 from chaosctl.support.grouping import grouped
 from chaosctl.support.units import NS_PER_MS
 
@@ -53,8 +53,8 @@ def lasting_slowness(recording: Recording, *, is_disturbed: bool) -> Iterator[st
         last = after[-last_count:]
         # The very last answers must be slow too. Otherwise the system has recovered, though late.
         if min(_median_ns(last), _median_ns(last[-MIN_RESPONSES:])) >= slow_ns:
-            end = value_text(_median_ns(last) / NS_PER_MS, "ms")
-            usual = value_text(usual_ns / NS_PER_MS, "ms")
+            end = quantity_text(_median_ns(last) / NS_PER_MS, "ms")
+            usual = quantity_text(usual_ns / NS_PER_MS, "ms")
             where = f" at {node}" if node else ""
             yield f"Latency{where} stayed high: its median was {usual} before the faults, and {end} at the end."
             return

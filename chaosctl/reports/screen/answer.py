@@ -247,10 +247,10 @@ def _tolerated_clause(run: StoredRun) -> str:
         return clause
     if any(threshold.metric == anomaly.counted_as for threshold in run.thresholds):
         return f"every limit was met: {clause}, which the file allows"
-    doubt = ", and a lost write could have gone unnoticed" if may_hide_loss(run) else ""
+    caveat = ", and a lost write could have gone unnoticed" if may_hide_loss(run) else ""
     if promises := run.recording.info.contract.promises:
-        return f'the promise "{", ".join(promises)}" was kept: {clause}, which it allows{doubt}'
-    return f"every check passed: {clause}, which the checks allow{doubt}"
+        return f'the promise "{", ".join(promises)}" was kept: {clause}, which it allows{caveat}'
+    return f"every check passed: {clause}, which the checks allow{caveat}"
 
 
 class _Proof(Enum):

@@ -22,7 +22,7 @@ from chaosctl.recording.files.verdict_document import Verdict
 from chaosctl.reports.screen.blocks import GateLine, NextCommand, NoteLine, Screen
 from chaosctl.reports.wording.commands import DEFAULT_RESULTS, run_command
 from chaosctl.reports.wording.formatting import PHASE_LABELS, join_nonempty, slice_label
-from chaosctl.reports.wording.numbers import median_text, value_text
+from chaosctl.reports.wording.numbers import median_text, quantity_text
 from chaosctl.support.errors import ExitCode
 from chaosctl.support.grouping import first_of_each
 from chaosctl.support.text import abbreviate, as_clause, printable
@@ -225,7 +225,7 @@ def _is_visible(change: BaselineChange) -> bool:
 def _noise_sentence(change: BaselineChange) -> str:
     if change.spread is None:
         return ""
-    low, high = (value_text(end, change.unit) for end in change.spread)
+    low, high = (quantity_text(end, change.unit) for end in change.spread)
     return f"That may be noise, because the baseline ranges from {low} to {high}."
 
 
@@ -235,11 +235,11 @@ def _sensitivity_notes(sensitivity: Sensitivity | None) -> Iterator[NoteLine]:
         return
     sizes = []
     if sensitivity.downtime_s is not None:
-        sizes.append(f"{value_text(sensitivity.downtime_s, 's')} more downtime")
+        sizes.append(f"{quantity_text(sensitivity.downtime_s, 's')} more downtime")
     if sensitivity.latency_s is not None:
-        sizes.append(f"{value_text(1000 * sensitivity.latency_s, 'ms')} more latency")
+        sizes.append(f"{quantity_text(1000 * sensitivity.latency_s, 'ms')} more latency")
     if sensitivity.failure_ratio is not None:
-        sizes.append(f"errors in {value_text(sensitivity.failure_ratio, 'share')} of the requests")
+        sizes.append(f"errors in {quantity_text(sensitivity.failure_ratio, 'share')} of the requests")
     if sensitivity.is_saved_on_slow_machine:
         yield NoteLine("Baseline", "The baseline was saved on a busy or slower machine. Save it again on an idle one.")
     yield NoteLine("Baseline", f"The baseline can detect about {', or '.join(sizes)}.")

@@ -54,7 +54,7 @@ from chaosctl.reports.screen.trouble import logged_error, node_problems, trouble
 from chaosctl.reports.screen.why import why_notes
 from chaosctl.reports.timeline.outage_words import outage_text
 from chaosctl.reports.wording.formatting import CLIENT_KINDS
-from chaosctl.reports.wording.numbers import value_text
+from chaosctl.reports.wording.numbers import quantity_text
 from chaosctl.support.grouping import first_of_each
 from chaosctl.support.text import as_clause, join_sentences, plural, printable
 from chaosctl.support.units import NS_PER_S, duration_words, to_ns
@@ -156,11 +156,11 @@ def _adaptations(recording: Recording) -> Iterator[str]:
         unit = "scenarios" if events_of(recording, ScenarioLearned) else "requests"
         yield f"a rate of {chosen.rate:g} {unit} per second, because of the warm-up"
     for last in events_of(recording, FaultLengthened)[-1:]:
-        length, failover = (value_text(time_ns / NS_PER_S, "s") for time_ns in (last.length_ns, last.failover_ns))
+        length, failover = (quantity_text(time_ns / NS_PER_S, "s") for time_ns in (last.length_ns, last.failover_ns))
         why = f"a failover took {failover}" if last.failover_ns else "no step measures a failover"
         yield f"faults of up to {length}, because {why}"
     if held := outages_of(recording).notable_while_held():
-        length = value_text(sum(outage.seconds for outage in held), "s")
+        length = quantity_text(sum(outage.seconds for outage in held), "s")
         yield f"downtime leaves out {length}, because chaosctl kept the system down"
     if count := crowded_out_count(recording):
         yield f"metrics leave out {count_text(count, 'request')}, because chaosctl used up the rate limit"
@@ -187,7 +187,7 @@ def _late_faults(recording: Recording) -> Iterator[str]:
         fault = period.row.fault
         if fault.at is None or fault.when or fault.after or fault.every or recording.info.setup.waits_for_recovery:
             continue
-        planned, actual = (value_text(time_s, "s") for time_s in (fault.at.high, period.row.scheduled_ns / NS_PER_S))
+        planned, actual = (quantity_text(time_s, "s") for time_s in (fault.at.high, period.row.scheduled_ns / NS_PER_S))
         if period.row.scheduled_ns > to_ns(fault.at.high) and actual != planned:
             target = fault.target if isinstance(fault.target, str) else "target"
             yield f"{quoted_names([period])} postponed to {actual}, because there was no {target} at {planned}"

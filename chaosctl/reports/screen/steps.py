@@ -99,12 +99,12 @@ def steps_of(run: StoredRun) -> list[StepLine]:
     diagram = diagram_of(run) or Diagram(lifelines=[], steps=[], caption="")
     evidence = _evidence(run.recording, check, diagram)
     findings = _findings(check)
-    # A later fault may have done more damage, but not the damage that these steps tell.
+    # A later fault may have done more damage, but not the damage that these steps show.
     seen_ns = max((moment.time_ns for moment in [*evidence, *findings]), default=END_OF_TIME)
     periods = [fault for fault, _ in suspects_of_check(run, name) if fault.start_ns <= seen_ns]
     faults = _starts_of(run.recording, periods)
-    is_told_by_requests = check.conflict_ns is not None and run.recording.info.has_real_programs
-    reactions = [] if is_told_by_requests else _reactions(run.recording, diagram, periods, [*evidence, *findings])
+    is_explained_by_requests = check.conflict_ns is not None and run.recording.info.has_real_programs
+    reactions = [] if is_explained_by_requests else _reactions(run.recording, diagram, periods, [*evidence, *findings])
     if evidence and not check.damage:  # The answer then has the claim.
         findings = [moment for moment in findings if moment.text != as_clause(check.claim)]
 

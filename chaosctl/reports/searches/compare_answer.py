@@ -18,7 +18,7 @@ from chaosctl.experiment.model import SIDES
 from chaosctl.recording.files.search_documents import ColumnSummary, ColumnValue, ComparedMetric, CompareDocument
 from chaosctl.reports.wording.formatting import PHASE_LABELS, slice_label
 from chaosctl.reports.wording.metric_names import MEASURED_UNITS, metric_noun
-from chaosctl.reports.wording.numbers import TIMED_OUT, at_least_text, bounds_text, value_text
+from chaosctl.reports.wording.numbers import TIMED_OUT, at_least_text, bounds_text, quantity_text
 from chaosctl.support.text import as_sentence, printable
 
 CLIENT_METRICS = ("downtime", "availability", "latency-p50", "latency-p95", "throughput")
@@ -70,7 +70,7 @@ def answer_of(document: CompareDocument, names: Sequence[str]) -> Conclusion:
     worst = _worst_column(document)
     if worst is not None and not (ranked and _explains(ranked[0], document["columns"][worst], document)):
         loser, opening = worst, _verdict_sentence(document["columns"][worst], names[worst], document["seeds"])
-        told = seconds = asked_for[:1]
+        quoted = seconds = asked_for[:1]
     elif len(names) == 1:
         return Conclusion(f"{names[0]} passed, and is the only variant.")
     elif named and not asked_for:
@@ -79,15 +79,15 @@ def answer_of(document: CompareDocument, names: Sequence[str]) -> Conclusion:
         return Conclusion("No variant was clearly better than another.")
     elif ranked[0].metric in INTERNAL_WORK:
         loser, opening = None, "For clients, no variant was clearly better."
-        told = seconds = ranked[:1]
+        quoted = seconds = ranked[:1]
     else:
         loser, opening = ranked[0].worse, _contrast_sentence(ranked[0], document, names)
         seconds = _counterparts(ranked, named)[:1]
-        told = [ranked[0], *seconds]
+        quoted = [ranked[0], *seconds]
     sentences = [_contrast_sentence(each, document, names, is_reversal=each.better == loser) for each in seconds]
     if not sentences and not any(each.metric in ("downtime", "availability") for each in ranked):
         sentences = _shared_availability(document)
-    return Conclusion(printable(" ".join([opening, *sentences])), told)
+    return Conclusion(printable(" ".join([opening, *sentences])), quoted)
 
 
 def _shared_availability(document: CompareDocument) -> list[str]:
@@ -96,7 +96,7 @@ def _shared_availability(document: CompareDocument) -> list[str]:
         if (row["metric"], row["phase"]) == ("availability", ALL) and not row["slice"] and all(row["values"]):
             lowest = min(_median(row, column) for column in range(len(row["values"])))
             opening = "With each variant, about" if len(row["values"]) > 1 else "About"
-            return [f"{opening} {value_text(lowest, 'share')} of the requests succeeded."]
+            return [f"{opening} {quantity_text(lowest, 'share')} of the requests succeeded."]
     return []
 
 
@@ -165,11 +165,11 @@ def cell_text(row: ComparedMetric, column: int, seeds: int) -> str:
     if value["at_least"]:
         text = TIMED_OUT if value.get("timed_out") else at_least_text(value["median"], unit)
     elif measures_damage(row["metric"]) and not value["median"] and value["max"]:  # It would hide a rare loss.
-        text = f"0, at worst {value_text(value['max'], unit)}"
+        text = f"0, at worst {quantity_text(value['max'], unit)}"
     elif value["upper_bound"]:
         text = bounds_text((value["lower_bound"], max(value["lower_bound"], value["upper_bound"])), unit)
     else:
-        text = value_text(_median_in_whole_numbers(value, unit), unit)
+        text = quantity_text(_median_in_whole_numbers(value, unit), unit)
     return text if value["seeds"] == seeds else f"{text} ({value['seeds']} of {seeds} seeds)"
 
 

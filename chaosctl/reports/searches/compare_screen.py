@@ -48,7 +48,7 @@ from chaosctl.reports.searches.compare_answer import (
     worst_verdict,
 )
 from chaosctl.reports.wording.formatting import SLICE_LABELS, join_nonempty
-from chaosctl.reports.wording.numbers import value_text
+from chaosctl.reports.wording.numbers import quantity_text
 from chaosctl.reports.wording.symbols import UNICODE
 from chaosctl.search.compare.differences import is_shown_on_request
 from chaosctl.search.compare.names import variant_names
@@ -229,12 +229,12 @@ def _strip_row(series: Series, window_count: int) -> StripRow:
 # The table.
 
 
-def main_rows(document: CompareDocument, told: Sequence[Contrast] = ()) -> list[ComparedMetric]:
-    """Return the rows for a table, the most important first: the required ones, those `told`, and what else differs."""
+def main_rows(document: CompareDocument, quoted: Sequence[Contrast] = ()) -> list[ComparedMetric]:
+    """Return the rows for a table, the most important first: required ones, those `quoted`, and what else differs."""
     named = document["named_metrics"]
     totals = _totals(document)
     rows = _required_rows(document)
-    rows += [contrast.row for contrast in told]
+    rows += [contrast.row for contrast in quoted]
     if "availability" in totals:  # It tells what clients got, even if that is the same for all variants.
         rows.append(totals["availability"])
     if named:
@@ -322,7 +322,7 @@ def row_label(row: ComparedMetric) -> str:
 # The notes, and what the screen leaves out.
 
 
-def _notes(document: CompareDocument, names: Sequence[str], told: Sequence[Contrast]) -> Iterator[NoteLine]:
+def _notes(document: CompareDocument, names: Sequence[str], quoted: Sequence[Contrast]) -> Iterator[NoteLine]:
     for text in document["unexcused"]:
         yield NoteLine("Why", text)
     if stored_data := _data_of_targets(document, names):
@@ -337,7 +337,7 @@ def _notes(document: CompareDocument, names: Sequence[str], told: Sequence[Contr
         yield NoteLine(
             "Seeds", f"With {count_text(seeds, 'seed')}, a difference may be luck. Use --seeds {needed + 2}."
         )
-    elif not all(contrast.is_proven for contrast in told):
+    elif not all(contrast.is_proven for contrast in quoted):
         yield NoteLine("Seeds", "Too few runs have measured this difference, so it may be luck.")
 
     names_by_note: defaultdict[NoteLine, list[str]] = defaultdict(list)
@@ -460,7 +460,7 @@ class DetailCells(NamedTuple):
 def detail_cells(row: ComparedMetric, column: int, document: CompareDocument) -> DetailCells:
     value, unit = row["values"][column], row["unit"]
     spread = change = interval = rating = ""
-    if value and (low := value_text(value["min"], unit)) != (high := value_text(value["max"], unit)):
+    if value and (low := quantity_text(value["min"], unit)) != (high := quantity_text(value["max"], unit)):
         spread = f"{low} to {high}"
     if value and value.get("difference"):
         change, rating = _signed(value["difference"], unit), value["rating"]
@@ -469,4 +469,4 @@ def detail_cells(row: ComparedMetric, column: int, document: CompareDocument) ->
 
 
 def _signed(difference: float, unit: str) -> str:
-    return ("-" if difference < 0 else "+") + value_text(abs(difference), unit).replace("%", "points")
+    return ("-" if difference < 0 else "+") + quantity_text(abs(difference), unit).replace("%", "points")

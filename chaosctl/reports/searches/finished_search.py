@@ -38,8 +38,8 @@ class FinishedSearch(NamedTuple):
         build = explore_screen if self._sweep["swarm"] else sweep_screen
         return build(self._sweep, self.folder, show_all=show_all)
 
-    def told_run(self) -> StoredRun | None:
-        """Return the failed run that the screen tells in place of the search. A sweep has none."""
+    def reported_run(self) -> StoredRun | None:
+        """Return the failed run that the screen shows in place of the search. A sweep has none."""
         if verification := self._verification:
             return proving_run(verification, self.folder)
         return found_run(self._sweep, self.folder) if self._sweep["swarm"] else None

@@ -7,7 +7,7 @@ from chaosctl.experiment.suggestions import join_names
 from chaosctl.reports.screen.blocks import DETAIL
 from chaosctl.reports.searches.review_table import fails_only_sometimes
 from chaosctl.reports.wording.formatting import join_nonempty
-from chaosctl.reports.wording.numbers import long_time_text, value_text
+from chaosctl.reports.wording.numbers import long_time_text, quantity_text
 from chaosctl.search.review.document import ReviewCell, ReviewDocument, ReviewedDesign
 from chaosctl.support.grouping import grouped
 from chaosctl.support.text import plural
@@ -131,7 +131,7 @@ def _cause_and_advice(cell: ReviewCell) -> str:
 
 def _details(design: ReviewedDesign) -> Iterator[str]:
     if latency := design["write_latency"]:
-        p50, p99 = (value_text(seconds * MS_PER_S, "ms") for seconds in (latency["p50_s"], latency["p99_s"]))
+        p50, p99 = (quantity_text(seconds * MS_PER_S, "ms") for seconds in (latency["p50_s"], latency["p99_s"]))
         where = f" in {latency['region']}" if latency["region"] else ""
         yield f"{design['name']} before faults: A write{where} takes {p50} at the median, and {p99} at p99."
     for cell in design["cells"]:

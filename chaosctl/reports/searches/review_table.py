@@ -11,7 +11,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from chaosctl.recording.files.verdict_document import Verdict
 from chaosctl.reports.screen.blocks import PER_YEAR, Matrix, MatrixFact, MatrixLine, MatrixRow
 from chaosctl.reports.wording.formatting import join_nonempty
-from chaosctl.reports.wording.numbers import long_time_text, value_text
+from chaosctl.reports.wording.numbers import long_time_text, quantity_text
 from chaosctl.search.review.document import (
     DOWNTIME,
     DesignThreshold,
@@ -131,7 +131,7 @@ def _is_permanent(cell: ReviewCell, name: str) -> bool:
 
 
 def _partial_outage(cell: ReviewCell) -> str:
-    return f"{value_text(cell['failing_share'], 'share')} fail" if cell["is_partial_outage"] else ""
+    return f"{quantity_text(cell['failing_share'], 'share')} fail" if cell["is_partial_outage"] else ""
 
 
 def _lost_writes(cell: ReviewCell) -> str:
@@ -211,7 +211,7 @@ def _availability(design: ReviewedDesign) -> MatrixFact:
 
 def _write_latency(design: ReviewedDesign) -> MatrixFact:
     latency = design["write_latency"]
-    return MatrixFact(value_text(latency["p99_s"] * MS_PER_S, "ms") if latency else "")
+    return MatrixFact(quantity_text(latency["p99_s"] * MS_PER_S, "ms") if latency else "")
 
 
 def _normal_day(design: ReviewedDesign) -> MatrixFact:

@@ -104,12 +104,12 @@ def _sequence(run: StoredRun, symbols: Symbols, width: int) -> Section:
 def _checks(run: StoredRun, symbols: Symbols, width: int, *, show_all: bool) -> Iterator[Section]:
     """Yield the evidence of each check and threshold that did not pass, and then the names of the other checks.
 
-    One incident may fail five checks, which would all cite the same steps. So only the first of them is told.
+    One incident may fail five checks, which would all cite the same steps. So only the first of them is shown.
     """
     groups = {} if show_all else {group.name: group for group in check_groups(run)}
-    already_told = {name for group in groups.values() for name in group.others}
+    already_shown = {name for group in groups.values() for name in group.others}
     for explanation in explain_checks(run):
-        if explanation.name not in already_told:
+        if explanation.name not in already_shown:
             also_failed = groups[explanation.name].also_failed if explanation.name in groups else ""
             why = join_nonempty(" ", explanation.why, also_failed)
             yield [*_result(explanation.result, explanation.name, why, symbols, width), *_evidence(explanation, width)]

@@ -78,7 +78,7 @@ def _time_phrase(fault: FaultPeriod) -> str:
     start = time_text(fault.start_ns)
     end_ns = fault.release_ns
     end = time_text(end_ns)
-    if fault.row.fault.is_told_as_event or start == end:
+    if fault.row.fault.is_shown_as_event or start == end:
         return f" at {start}"
     if end_ns >= END_OF_TIME:
         return f" from {start} to the end of the run"

@@ -3,7 +3,7 @@
 import re
 
 from chaosctl.analysis.facts.run.phases import MAJORITY, MINORITY, side_label
-from chaosctl.reports.wording.numbers import value_text
+from chaosctl.reports.wording.numbers import quantity_text
 from chaosctl.support.units import NS_PER_S
 
 SLICE_LABELS = {
@@ -52,12 +52,12 @@ def time_text(time_ns: int) -> str:
 
 def seconds_text(time_ns: int) -> str:
     """Return a measured time with the digits of a metric: "0.23 s"."""
-    return value_text(time_ns / NS_PER_S, "s")
+    return quantity_text(time_ns / NS_PER_S, "s")
 
 
 def span_text(seconds: float) -> str:
     """Format a duration for a sentence: "7.5 ms", "119 ms", "1.25 s"."""
-    return value_text(seconds, "s") if seconds >= 1 else value_text(seconds * 1000, "ms")
+    return quantity_text(seconds, "s") if seconds >= 1 else quantity_text(seconds * 1000, "ms")
 
 
 def time_ticks(end_ns: int, max_steps: int) -> list[tuple[int, str]]:

@@ -26,7 +26,7 @@ TIMED_OUT_AT_LIMIT = "{} (timed out)"
 Rounding = Callable[[float], int]
 
 
-def value_text(value: float, unit: str, limits: Collection[float] = ()) -> str:
+def quantity_text(value: float, unit: str, limits: Collection[float] = ()) -> str:
     """Return an exact value in the unit of its metric, such as "share", "s", "ms" or "1/s"."""
     return _with_unit(_digits(value, unit, limits, round), unit)
 
@@ -49,7 +49,7 @@ def bounds_text(bounds: Sequence[float], unit: str, limits: Collection[float] = 
     if is_open:
         return at_least_text(low, unit, limits)
     if low == high:
-        return value_text(low, unit, limits)
+        return quantity_text(low, unit, limits)
     high_digits = _digits(high, unit, limits, math.ceil)
     if not low and unit != "share":
         return "< " + _with_unit(high_digits, unit)
@@ -84,7 +84,7 @@ def median_text(median: float, unit: str, upper_bound: float, limits: Collection
     """Return the median of several runs. If they saw no outage, `upper_bound` is what they could have missed."""
     if not median:
         return bounds_text((0, upper_bound), unit, limits)
-    return value_text(median, unit, limits)
+    return quantity_text(median, unit, limits)
 
 
 def limit_text(limit: float, unit: str) -> str:

@@ -128,7 +128,7 @@ class Verification:
         self.model = StateSpace(self.scope)
         self.finished: dict[int, Finished] = {}
         """For each number of operations, the finished search with the largest bounds."""
-        self.doubt = ""
+        self.why_untrusted = ""
         """Why the exhaustive search cannot be trusted for this pattern, or "" if it can."""
         self.swarm = Swarm(plan.experiment, workers) if workers and not self.scope.has_named_bounds else None
         self.is_memory_full = False
@@ -207,7 +207,7 @@ class Verification:
             self.wall_s = time.monotonic() - started
 
     def _give_up(self, why: str) -> None:
-        self.doubt = as_sentence(why)
+        self.why_untrusted = as_sentence(why)
         self._tasks.clear()
 
     def _take_turns(self, max_bytes: int, on_progress: Callable[[], None]) -> None:
@@ -327,14 +327,14 @@ class Verification:
                 self._offer(run, violated)
                 return
             yield
-        self.doubt = (
+        self.why_untrusted = (
             f"The search found a run that violates {', '.join(sorted(violated))}, but could not reproduce it with "
             "an accurate clock and real random numbers. The protocol may legitimately rely on timing or randomness, "
             "as a lease does, so this proves no bug. Test it with `chaosctl explore`, which simulates both."
         )
         self._unconfirmed_count += 1
         if self._unconfirmed_count == MAX_UNCONFIRMED:
-            raise CannotVerify(self.doubt)
+            raise CannotVerify(self.why_untrusted)
 
     def _try_random_runs(self) -> Work[None]:
         for _ in range(RANDOM_RUNS):

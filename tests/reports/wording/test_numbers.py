@@ -3,7 +3,7 @@
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from chaosctl.reports.wording.numbers import at_least_text, bounds_text, value_text
+from chaosctl.reports.wording.numbers import at_least_text, bounds_text, quantity_text
 from tests.reports.printed import range_of
 
 MILLION = 1_000_000
@@ -37,7 +37,7 @@ def side(value, limit):
 @example(("s", 1.9996, 2, 2))
 def test_a_value_compares_with_zero_and_each_limit_as_its_measurement_does(case):
     unit, value, *limits = case
-    number, _ = shown(value_text(value, unit, limits), unit)
+    number, _ = shown(quantity_text(value, unit, limits), unit)
     assert [side(number, edge) for edge in (0, *limits)] == [side(value, edge) for edge in (0, *limits)]
     assert abs(number - value) <= max(0.05 * value, 0.05 if unit in ("ms", "1/s") else 0.01)
 
@@ -68,5 +68,5 @@ def test_a_lower_bound_is_true_and_has_no_upper_end(case):
 @FEW
 @given(st.integers(1, 10 * MILLION))
 def test_one_failure_is_never_100_percent_and_one_success_never_0(request_count):
-    assert range_of(value_text((request_count - 1) / request_count, "share"))[0] < 100
-    assert range_of(value_text(1 / request_count, "share"))[0] > 0
+    assert range_of(quantity_text((request_count - 1) / request_count, "share"))[0] < 100
+    assert range_of(quantity_text(1 / request_count, "share"))[0] > 0

@@ -16,7 +16,7 @@ from chaosctl.analysis.findings.result import Reason
 from chaosctl.cli.app import app
 from chaosctl.recording.files.search_documents import BaselineComparison
 from chaosctl.recording.files.verdict_document import CheckResult, Verdict, VerdictDocument
-from chaosctl.reports.wording.numbers import value_text
+from chaosctl.reports.wording.numbers import quantity_text
 from chaosctl.runner.run import run_in_simulation
 from chaosctl.runner.runtimes.cpu_probe import CpuSpeed
 from chaosctl.runner.subjects.pattern import PatternSubject
@@ -234,7 +234,7 @@ def test_a_job_repeats_only_a_run_that_looks_worse(chaosctl):
     assert [loss["value"] for loss in losses[:4]] == pytest.approx([0.3, 0.3, 0, 0], abs=0.08)
 
     output = chaosctl("--baseline", [SAME], exit_code=0)
-    assert value_text(latest_run().baseline.sensitivity.downtime_s, "s") in unwrapped(output)
+    assert quantity_text(latest_run().baseline.sensitivity.downtime_s, "s") in unwrapped(output)
     chaosctl("--baseline", [SLOWER] * RUN_COUNT, exit_code=1)
     worst = latest_run().baseline.changes[0]
     assert (worst.what, worst.is_worse) == ("downtime", True)
