@@ -252,12 +252,14 @@ def test_a_queue_that_fails_as_empty_while_it_has_a_message_is_not_linearizable(
     assert run.then("dequeue", result=1).check("linearizable").result == "fail"
 
 
-@pytest.mark.parametrize("check", ["durability", "total-queue", "at-most-once"])
-def test_a_message_of_null_cannot_be_told_from_an_empty_queue(check):
+@pytest.mark.parametrize(
+    ("check", "verdict"), [("durability", "unknown"), ("total-queue", "pass"), ("at-most-once", "unknown")]
+)
+def test_a_second_null_may_be_a_duplicate_or_an_empty_queue(check, verdict):
     run = RecordingBuilder(workload="queue").then("enqueue", value=None).then("enqueue", value=1)
     run.then("dequeue", result=None).then("dequeue", result=1)
     run.call("dequeue", FINAL_READ_MS, FINAL_READ_MS + 1, final=True)
-    assert run.check(check).result == "unknown"
+    assert run.check(check).result == verdict
 
 
 @pytest.mark.parametrize(("second_message", "verdict"), [([1, 3], "pass"), (None, "fail")])
@@ -284,6 +286,9 @@ def test_a_message_may_be_a_pair_whether_or_not_queues_have_names(has_names, sec
         ([None, "empty"], "fail"),
         ([None, None, 1, "empty"], "fail"),
         ([None, None, 1], "unknown"),
+        ([None, None], "unknown"),
+        ([None, None, 1, 1], "fail"),
+        ([None, None, 7], "fail"),
     ],
 )
 def test_a_message_of_null_gets_a_verdict_unless_a_dequeue_may_mean_either(results, verdict):

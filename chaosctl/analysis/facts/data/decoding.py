@@ -27,6 +27,7 @@ from chaosctl.recording.recording import Recording, RunInfo, cached_per_recordin
 from chaosctl.recording.records import BEFORE_FIRST_ROW, Operation
 from chaosctl.recording.semantics import VERBS, DataType, Semantics, Verb, verb_of
 from chaosctl.support.grouping import grouped
+from chaosctl.support.units import END_OF_TIME
 
 ONLY_KEY = ""
 """The key in workloads that have a single object."""
@@ -53,6 +54,8 @@ class Access(msgspec.Struct, gc=False):
     """The values in `answer`: a register's value or siblings, a set's elements, a counter's sum, or messages."""
     is_empty: bool = False
     """Whether it found nothing in its object, or in the case of a drain, nothing more."""
+    is_ambiguous: bool = False
+    """Whether it is a dequeue of null that may have taken such a message, or found the queue empty."""
 
     @property
     def written(self) -> Any:
@@ -66,8 +69,10 @@ class DecodedHistory(msgspec.Struct):
     accesses: list[Access]
     undecodable: list[Call]
     """The updates and the successful reads whose values do not have the declared form."""
-    ambiguous: list[Call]
-    """The dequeues of null that may have taken such a message, or found the queue empty."""
+
+    @property
+    def ambiguous(self) -> list[Call]:
+        return [access.call for access in self.accesses if access.is_ambiguous]
 
 
 @cached_per_recording
@@ -75,7 +80,7 @@ def decoded_history(recording: Recording) -> DecodedHistory:
     """Decode each call. A read that has no result, and does not name its key either, says nothing and is left out."""
     semantics = declaration_of(recording)
     has_siblings = recording.info.contract.keeps_siblings
-    history = DecodedHistory([], [], [])
+    history = DecodedHistory([], [])
     for call in object_calls(recording):
         if call.invoked.f not in semantics.verbs and call.invoked.f in recording.info.load.read_only:
             continue
@@ -89,7 +94,7 @@ def decoded_history(recording: Recording) -> DecodedHistory:
         elif verb != "read" or call.outcome == "ok":
             history.undecodable.append(call)
     if semantics.data_type == "queue":
-        history.ambiguous = _decode_null_messages(recording, history.accesses)
+        _decode_null_messages(recording, history.accesses)
     return history
 
 
@@ -209,33 +214,42 @@ def _fails_as_empty(call: Call) -> bool:
     return call.verb == "dequeue"
 
 
-def _decode_null_messages(recording: Recording, accesses: list[Access]) -> list[Call]:
-    """Mark the dequeues of null that took a message of null. Return those that may also have found nothing.
+def _decode_null_messages(recording: Recording, accesses: list[Access]) -> None:
+    """Decide for each dequeue of null whether it took a message of null, found nothing, or may have done either.
 
-    Such a dequeue found nothing if no null was sent before its response. Otherwise it took a message if the clients
-    report an empty queue as a failure, or if a null must have been waiting: more were acknowledged before it began
-    than the other calls can have taken.
+    It found nothing if no null was sent before its response. Otherwise it took a message if the clients report an
+    empty queue as a failure, or if a null must have been waiting: more were acknowledged before it began than the
+    other calls can have taken.
     """
     is_empty_a_failure = any(access.is_empty and access.call.outcome == "fail" for access in accesses)
-    ambiguous = []
     for key, own in grouped(accesses, attrgetter("key")).items():
-        initial = [BEFORE_FIRST_ROW for message in recording.info.initial_value(key) or () if message is None]
-        sent = [each.call for each in own if each.verb == "enqueue" and each.written is None]
-        first_sent_row = min(initial + [call.invoked.index for call in sent if call.outcome != "fail"], default=None)
-        if first_sent_row is None:
-            continue
-        acknowledged = [call.last.index for call in sent if call.outcome == "ok" and not call.is_deferred]
-        acknowledged_rows = sorted(initial + acknowledged)
+        first_sent_row, acknowledged_rows = _sent_nulls(recording.info.initial_value(key) or [], own)
         dequeues = [each for each in own if _is_dequeue_of_null(each) and each.call.last.index > first_sent_row]
+        if not dequeues:
+            continue
         taker_rows = sorted([each.call.invoked.index for each in dequeues] + _other_takers_of_null(own))
         for dequeue in dequeues:
             waiting = bisect_left(acknowledged_rows, dequeue.call.invoked.index)
             takers = bisect_left(taker_rows, dequeue.call.last.index)  # The dequeue itself is one of them.
+            dequeue.is_empty = False
             if is_empty_a_failure or takers <= waiting:
-                dequeue.shown, dequeue.is_empty = (None,), False
+                dequeue.shown = (None,)
             else:
-                ambiguous.append(dequeue.call)
-    return ambiguous
+                dequeue.is_ambiguous = True
+
+
+def _sent_nulls(initial: list[Any], accesses: list[Access]) -> tuple[int, list[int]]:
+    """Return the first row at which a null may have entered a queue, and the rows by which each one certainly had."""
+    sent_rows = [BEFORE_FIRST_ROW] * initial.count(None)
+    acknowledged_rows = list(sent_rows)
+    for access in accesses:
+        call = access.call
+        if access.verb != "enqueue" or access.written is not None or call.outcome == "fail":
+            continue
+        sent_rows.append(call.invoked.index)
+        if call.outcome == "ok" and not call.is_deferred:
+            acknowledged_rows.append(call.last.index)
+    return min(sent_rows, default=END_OF_TIME), sorted(acknowledged_rows)
 
 
 def _is_dequeue_of_null(access: Access) -> bool:
