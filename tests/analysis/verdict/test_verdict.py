@@ -79,7 +79,7 @@ def test_an_expected_failure_names_the_expected_check_first():
     result = verdict_of(_served_run(TWO_LEADERS), expect, checks=[QUORUM, SAFETY])
     assert result.exit_code == 0
     assert result.why.startswith(f"{SAFETY}: ")
-    assert result.why.endswith("Also failed: elected-by-quorum.")
+    assert result.why.endswith("does not list elected-by-quorum, which failed too.")
 
 
 def test_a_run_without_checks_is_unknown():

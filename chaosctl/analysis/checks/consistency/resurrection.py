@@ -3,7 +3,6 @@
 `facts/data/resurrections.py` has the exact rule.
 """
 
-import dataclasses
 from collections.abc import Sequence
 
 from msgspec.structs import replace
@@ -12,6 +11,7 @@ from chaosctl.analysis.checks.check import Check, Timing
 from chaosctl.analysis.checks.evidence import caller_name, client_evidence, key_name, operation_evidence, value_text
 from chaosctl.analysis.checks.final_reads import why_still_deferred, why_still_lagging
 from chaosctl.analysis.checks.needs import CompleteRun, Succeeded
+from chaosctl.analysis.facts.data.decoding import with_rows
 from chaosctl.analysis.facts.data.deletes import may_read_stale
 from chaosctl.analysis.facts.data.resurrections import Resurrection, resurrections_of
 from chaosctl.analysis.facts.data.undeclared import declaration_of
@@ -71,7 +71,7 @@ def _may_rest_on_upserts(recording: Recording) -> bool:
     if info.data_type != "records" or not info.contract.unexplained_options:
         return False
     strict_info = replace(info, facts=replace(info.facts, update_refuses_deleted=True))
-    return bool(resurrections_of(dataclasses.replace(recording, info=strict_info)).cases)
+    return bool(resurrections_of(with_rows(recording, recording.operations, strict_info)).cases)
 
 
 def judge_resurrections(recording: Recording, cases: Sequence[Resurrection]) -> CheckResult:
