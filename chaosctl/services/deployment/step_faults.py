@@ -87,7 +87,7 @@ class StepFaults:
         if fault.is_graceful_shutdown() and fault.when is None:
             await self._load.write_around_graceful_shutdown(self._schedule.resolve(fault.target or []))
         elif isinstance(fault, Crash) and fault.when is None:
-            await self._load.write_just_before_crash()
+            await self._load.prepare_crash(fault)
 
         awaits_failover = self._failover.watch(fault)
         if fault.awaits_leaders():

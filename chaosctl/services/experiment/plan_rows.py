@@ -100,6 +100,26 @@ def power_cut(target: Nodes, *, rank: int) -> PlannedStep:
     return PlannedStep(POWER_CUT_STEP, Crash(target=target, disk=POWER_CUT), QUICK_RESTART_S, rank)
 
 
+def must_keep_dequeues(experiment: ServiceExperiment) -> bool:
+    """Return whether this is a queue in which no dequeued message may come back."""
+    return experiment.workload.kind == "queue" and "at-least-once" not in experiment.expect.promises
+
+
+def with_crash_after_dequeues(steps: list[PlannedStep], experiment: ServiceExperiment) -> list[PlannedStep]:
+    """Return the steps with their last crash twice, if the system `must_keep_dequeues`.
+
+    One crash then follows enqueues, and the other dequeues (`StepLoad.prepare_crash`).
+    """
+    crashes = [step for step in steps if isinstance(step.fault, Crash) and not step.fault.is_graceful_shutdown()]
+    if not (crashes and must_keep_dequeues(experiment)):
+        return steps
+    last = crashes[-1]
+    if any(earlier.fault == last.fault for earlier in crashes[:-1]):
+        return steps
+    end = steps.index(last) + 1
+    return [*steps[:end], last._replace(name=f"{last.name}-again", rank=last.rank + 1), *steps[end:]]
+
+
 def crash_before_replication(node: str) -> PlannedStep:
     """Return the pair that finds a node which acknowledges a write before another one has it."""
     crash = PlannedStep(f"crash-{node}-before-replication", Crash(target=node), FAILOVER_S, rank=3)

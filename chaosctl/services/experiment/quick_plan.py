@@ -35,6 +35,7 @@ from chaosctl.services.experiment.plan_rows import (
     pause,
     power_cut,
     restart,
+    with_crash_after_dequeues,
 )
 from chaosctl.services.experiment.skipped_steps import CRASH_ALL_STEP, left_out_of_plan
 from chaosctl.services.experiment.timetable import PlannedStep, Timetable, fit_steps
@@ -120,7 +121,7 @@ def _quick_steps(experiment: ServiceExperiment, *, elects: bool) -> list[Planned
     else:
         table = _of_cluster_with_leader(promises)
     left_out = left_out_of_plan(experiment, elects=elects)
-    return [step for step in table if not step.is_among(left_out)]
+    return with_crash_after_dequeues([step for step in table if not step.is_among(left_out)], experiment)
 
 
 # The tables.
