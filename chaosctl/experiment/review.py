@@ -47,10 +47,11 @@ from chaosctl.experiment.toml.parsing import decode, parse, read_experiment_file
 from chaosctl.experiment.toml.positions import KeyPath, Positions, locate
 from chaosctl.experiment.toml.quoted_names import reject_dotted_names
 from chaosctl.experiment.toml.tables import TableBuilder
-from chaosctl.experiment.values import TomlTable, children, duration_text, parse_duration, short_toml_text
+from chaosctl.experiment.values import TomlTable, children, parse_duration, short_toml_text
 from chaosctl.support.errors import BadInput, Diagnostic
 from chaosctl.support.extensions import FOREIGN_FILES
 from chaosctl.support.text import plural, safe_name
+from chaosctl.support.units import duration_words
 
 T = TypeVar("T")
 
@@ -268,11 +269,11 @@ def _check_year(fault_by_path: Mapping[KeyPath, YearlyFault], diagnostics: Diagn
         return
     path = max(seconds_by_path, key=seconds_by_path.__getitem__)
     fault = fault_by_path[path]
-    problem = f"{fault.per_year:g} times {duration_text(fault.duration_s)} is longer than a year"
+    problem = f"{fault.per_year:g} times {duration_words(fault.duration_s)} is longer than a year"
     if seconds_by_path[path] <= YEAR_S:
-        problem = f"the faults together last {total_s / 3600:,.0f}h, which is longer than a year"
+        problem = f"the faults together last {total_s / 3600:,.0f} h, which is longer than a year"
     advice = "Lower `per_year`, which is how often the fault happens in a year, or its `duration`."
-    diagnostics.add((*path, PER_YEAR), f"{problem} ({YEAR_S / 3600:,.0f}h). {advice}")
+    diagnostics.add((*path, PER_YEAR), f"{problem} ({YEAR_S / 3600:,.0f} h). {advice}")
 
 
 def _check_fault_keys(table: TomlTable, path: KeyPath, diagnostics: Diagnostics) -> None:

@@ -16,6 +16,7 @@ from typing import Annotated, Any, NamedTuple
 from pydantic import BeforeValidator, PlainSerializer, WithJsonSchema
 
 from chaosctl.support.text import shorten
+from chaosctl.support.units import duration_words
 
 TomlTable = dict[str, Any]
 """A table as the TOML parser returns it, before validation."""
@@ -70,7 +71,7 @@ def parse_duration(value: object) -> float:
     amount, unit = match.groups()
     seconds = float(Decimal(amount) * SECONDS_PER_UNIT[unit])
     if seconds > MAX_DURATION_S:
-        raise ValueError(f"must be at most {duration_text(MAX_DURATION_S)}, not {short_toml_text(value)}.")
+        raise ValueError(f"must be at most {duration_words(MAX_DURATION_S)}, not {short_toml_text(value)}.")
     if Decimal(amount) and seconds < MIN_DURATION_S:
         raise ValueError(f"{short_toml_text(value)} is below the limit of 1ns, which is the resolution of clocks.")
     return seconds

@@ -71,7 +71,7 @@ def explain_wide_bounds(threshold: Threshold, measured: MeasuredValue, recording
     elif rate := _deciding_rate(threshold, measured, recording):
         advice = Advice.to_set({"workload.rate": round_rate(rate)})
     requests = f'"{measured.bound_f}" requests' if measured.bound_f else "requests"
-    return WideBounds(f"There were too few {requests} to judge the limit: {lasted}.", advice)
+    return WideBounds(f"The {requests} were too far apart to tell whether the limit was met: {lasted}.", advice)
 
 
 def widest_write_gap(threshold: Threshold, measured: MeasuredValue, recording: Recording) -> OutageEstimate | None:

@@ -7,7 +7,7 @@ from chaosctl.experiment.model import is_client
 from chaosctl.experiment.suggestions import join_names
 from chaosctl.experiment.toml.positions import KeyPath
 from chaosctl.experiment.validation.scope import FOLLOWER, RESERVED_NODE_NAMES, Scope
-from chaosctl.experiment.values import duration_text
+from chaosctl.support.units import duration_words
 
 REGIONS: KeyPath = ("network", "regions")
 ROUND_TRIPS: KeyPath = ("network", "round_trips")
@@ -112,4 +112,4 @@ def _check_jitter(scope: Scope) -> None:
         example = 'latency = { distribution = "uniform", min = "1ms", max = "5ms" }'
         scope.diagnostics.add(path, f"needs network.round_trips. Without regions, write {example}.", at_key=True)
     elif network.jitter > (limit_s := min(round_trips_s) / 2):
-        scope.diagnostics.add(path, f"must be at most {duration_text(limit_s)}, half of the shortest round trip.")
+        scope.diagnostics.add(path, f"must be at most {duration_words(limit_s)}, half of the shortest round trip.")

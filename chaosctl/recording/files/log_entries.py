@@ -183,8 +183,13 @@ class _Reader:
         last = self.entries[-1] if self.entries else None
         if last is None or not last.has_stack or line.time != last.time_ns:
             return False
-        has_timestamp = message_of(line.text) != line.text
-        return not (has_timestamp or LEVEL.search(line.text) or EXCEPTION_ABOVE_STACK.search(line.text))
+        return may_continue_exception(line.text)
+
+
+def may_continue_exception(text: str) -> bool:
+    """Return whether a line lacks all that begins a new message: a timestamp, a level and the name of an exception."""
+    has_timestamp = message_of(text) != text
+    return not (has_timestamp or LEVEL.search(text) or EXCEPTION_ABOVE_STACK.search(text))
 
 
 def _begins_like(text: str, margin: str) -> bool:

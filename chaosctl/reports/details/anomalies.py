@@ -151,7 +151,8 @@ def _counts_of_zero(run: StoredRun) -> list[str]:
     is_tested = DURABILITY not in skipped_checks(run.recording)
     if is_tested and lost and lost.samples and not lost.value and not may_hide_loss(run):
         counted.append(f"no lost {_noun(run)} seen" if lost.is_lower_bound else f"no {_noun(run)} lost")
-    if stale and stale.samples and not stale.value and not visibility_of(run.recording).beyond_page:
+    has_reads = run.recording.info.data_type != "queue"
+    if has_reads and stale and stale.samples and not stale.value and not visibility_of(run.recording).beyond_page:
         counted.append("no stale read")
     return counted
 
@@ -209,7 +210,8 @@ def _counted_anomalies(run: StoredRun) -> dict[CountedAnomaly, Damage]:
     if stale and stale.value:
         times_ns = tuple(read.call.ended_ns for read in checked_reads(run.recording) if read.is_stale)
         stale_count = round(stale.value * stale.samples)
-        counted["stale-reads"] = Damage(stale_count, "read", "stale", out_of=stale.samples, times_ns=times_ns)
+        noun, state = ("dequeue", "wrongly empty") if run.recording.info.data_type == "queue" else ("read", "stale")
+        counted["stale-reads"] = Damage(stale_count, noun, state, out_of=stale.samples, times_ns=times_ns)
     return counted
 
 

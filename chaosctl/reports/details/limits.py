@@ -125,7 +125,7 @@ def not_tried(recording: Recording) -> dict[str, str]:
     if steps := events_of(recording, StepEnded):
         why = "clients held it back to build a backlog"
         always_held = [each for each in steps[0].held_back if all(each in step.held_back for step in steps)]
-        reasons = {f"{operation} during faults": why for operation in always_held} | reasons
+        reasons = {f'"{operation}" requests during faults': why for operation in always_held} | reasons
     return reasons
 
 

@@ -62,6 +62,9 @@ from chaosctl.support.text import as_clause, capitalized, printable
 ELECTION_DATA_TYPES = ("leadership", "none")
 """They store no data. What they must keep consistent is who the leader is."""
 
+STATELESS_DATA_TYPES = ("echo", "unique-ids")
+"""Clients store nothing in them, so only the responses can be wrong."""
+
 MAX_CAUSES = 2
 """More would not fit in the sentence. The steps show them."""
 
@@ -264,7 +267,7 @@ class _Proof(Enum):
     PROTOCOL = auto()
     """Only rules of the protocol were checked."""
     RESPONSES = auto()
-    """No response was wrong, but a lost write could have gone unnoticed."""
+    """No response was wrong. Either there is no data, or a lost write could have gone unnoticed."""
     DATA = auto()
 
 
@@ -282,7 +285,11 @@ def _proof_of(run: StoredRun) -> _Proof:
         return _Proof.ELECTIONS
     if all(check.rank is not Rank.DATA for check in checks):
         return _Proof.PROTOCOL
-    if may_hide_loss(run) or DURABILITY in skipped_checks(recording):
+    if (
+        recording.info.data_type in STATELESS_DATA_TYPES
+        or may_hide_loss(run)
+        or DURABILITY in skipped_checks(recording)
+    ):
         return _Proof.RESPONSES
     return _Proof.DATA
 
@@ -304,7 +311,8 @@ def _intact_data_clause(run: StoredRun) -> str:
             is_undeclared = run.recording.info.semantics is None and DURABILITY in skipped_checks(run.recording)
             return _leaders_clause(run) or (LOSS_NOT_RULED_OUT if is_undeclared else NOTHING_WRONG)
         case _Proof.RESPONSES:
-            return LOSS_NOT_RULED_OUT
+            is_stateless = run.recording.info.data_type in STATELESS_DATA_TYPES
+            return "no response was wrong" if is_stateless else LOSS_NOT_RULED_OUT
         case _Proof.DATA:
             fractured = _fractured_reads(run)
             return partial_reads_clause(measured_text(run, "fractured-reads", fractured)) if fractured else CONSISTENT

@@ -199,9 +199,7 @@ def _waiting_requests(run: StoredRun) -> str:
     waited = [call for call in demand.calls if demand.result_of(call) == "after-fault"]
     if not waited:
         return ""
-    if failed_checks(run):  # There is no table.
-        return f"{count_text(len(waited), 'request')} hung until the fault ended, and then succeeded."
-    return f'{count_text(len(waited), "request")} succeeded only after the fault; "whole run" counts them.'
+    return f"{count_text(len(waited), 'request')} hung until the fault ended, and then succeeded."
 
 
 def _wide_ranges(run: StoredRun, verdict: VerdictDocument) -> Iterator[str]:
@@ -230,7 +228,7 @@ def _untested_notes(run: StoredRun, verdict: VerdictDocument) -> list[NoteLine]:
         return _labelled(DETAIL, untested_notes(recording))
     names = list(dict.fromkeys([*largest_gaps(recording), *not_tried(recording)]))
     hidden_loss = "lost writes: later writes could hide them" if may_hide_loss(run) else ""
-    limits = [hidden_loss, *untested(recording), _one_line_of(names)]
+    limits = [hidden_loss, *untested(recording), _one_line_of(names, "other case")]
     return _labelled("Untested", limits) + _labelled(DETAIL, circumstances(recording))
 
 
@@ -246,16 +244,16 @@ def gaps_of_quick_plan(recording: Recording) -> Iterator[str]:
             yield f"the power cut: {printable(as_clause(event.why), MAX_REASON_CHARS)}"
         if plan.left_to_default_plan:
             lead = "left to the default plan: "
-            yield lead + _one_line_of(list(plan.left_to_default_plan), LINE_CHARS - len(lead))
+            yield lead + _one_line_of(list(plan.left_to_default_plan), "other step", LINE_CHARS - len(lead))
 
 
-def _one_line_of(names: list[str], max_chars: int = LINE_CHARS) -> str:
-    """Return "pause, delay and failover", or "pause, delay and 7 more" if the names are too long."""
+def _one_line_of(names: list[str], noun: str, max_chars: int = LINE_CHARS) -> str:
+    """Return "pause, delay and failover", or "pause, delay and 7 other steps" if the names are too long."""
     shown = list(names)
     hidden: list[str] = []
     while len(shown) > 1 and len(join_names([*shown, *hidden])) > max_chars:
         shown.pop()
-        hidden = [f"{len(names) - len(shown)} more"]
+        hidden = [count_text(len(names) - len(shown), noun)]
     return join_names([*shown, *hidden]) if names else ""
 
 

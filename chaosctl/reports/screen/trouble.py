@@ -13,6 +13,7 @@ from operator import attrgetter
 
 from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.checks.liveness.majority_unavailable import single_points_of_failure
+from chaosctl.analysis.checks.liveness.responses import line_evidence
 from chaosctl.analysis.facts.consensus.handovers import failed_handovers
 from chaosctl.analysis.facts.requests.drains import drains_of
 from chaosctl.analysis.facts.run.phases import Phases
@@ -80,9 +81,12 @@ def troubles_of(run: StoredRun, verdict: VerdictDocument) -> Iterator[str]:
 
 
 def node_problems(run: StoredRun) -> Iterator[str]:
-    """Yield the first problem of each kind at each node, such as an exit or a malformed line."""
+    """Yield the first problem of each kind at each node, such as an exit, unless a failed check quotes it."""
+    cited = [evidence for check in failed_checks(run).values() for evidence in check.evidence]
     kinds = set(Problem.subtypes().values()) - {LimitReached, PastNetwork}  # The verdict tells of those.
     for problem in first_of_each(events_of(run.recording, *kinds), attrgetter("node", "name")).values():
+        if line_evidence(problem) in cited:
+            continue
         count = _problem_count(run, problem)
         when = f"at {time_text(problem.time)}" if problem.time > 0 else "at startup"
         when = f"{count} times, first {when}" if count > 1 else when.capitalize()

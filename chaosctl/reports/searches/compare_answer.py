@@ -12,6 +12,7 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import NamedTuple
 
+from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.facts.run.phases import ALL, FAULTS
 from chaosctl.analysis.metrics import ANOMALY_METRICS, INTERNAL_WORK, METRICS, measures_damage
 from chaosctl.experiment.model import SIDES
@@ -73,6 +74,9 @@ def answer_of(document: CompareDocument, names: Sequence[str]) -> Conclusion:
         quoted = seconds = asked_for[:1]
     elif len(names) == 1:
         return Conclusion(f"{names[0]} passed, and is the only variant.")
+    elif not any(each.metric == "lost-writes" for each in ranked) and (loss := _rare_loss(document, names)):
+        loser, opening = None, loss
+        quoted = seconds = asked_for[:1]
     elif named and not asked_for:
         return Conclusion(printable(f"No variant was clearly better, for clients or in {', '.join(named)}."))
     elif not ranked:
@@ -88,6 +92,19 @@ def answer_of(document: CompareDocument, names: Sequence[str]) -> Conclusion:
     if not sentences and not any(each.metric in ("downtime", "availability") for each in ranked):
         sentences = _shared_availability(document)
     return Conclusion(printable(" ".join([opening, *sentences])), quoted)
+
+
+def _rare_loss(document: CompareDocument, names: Sequence[str]) -> str:
+    """Return a sentence if one variant has lost writes and another has not, even if the medians do not differ."""
+    for row in document["metrics"]:
+        if (row["metric"], row["phase"]) == ("lost-writes", ALL) and not row["slice"]:
+            most_lost = {name: value["max"] for name, value in zip(names, row["values"], strict=True) if value}
+            intact = [name for name, count in most_lost.items() if not count]
+            if intact and any(most_lost.values()):
+                worst = max(most_lost, key=most_lost.__getitem__)
+                writes = count_text(int(most_lost[worst]), "acknowledged write")
+                return f"{worst} lost {writes} in its worst run, and {intact[0]} none in any run."
+    return ""
 
 
 def _shared_availability(document: CompareDocument) -> list[str]:

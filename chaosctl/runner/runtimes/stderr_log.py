@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from chaosctl.recording.files.log_entries import log_entries
+from chaosctl.recording.files.log_entries import log_entries, may_continue_exception
 from chaosctl.recording.files.node_logs import LogLine, with_data_placeholder
 from chaosctl.support.errors import (
     ADAPTER_EXIT_PREFIX,
@@ -154,7 +154,12 @@ def _likely_cause(lines: list[str]) -> str:
         return node_lines[-1]
     messages = [line for line in node_lines if not FRAME.match(line[:MAX_LINE_CHARS])][-MAX_LAST_MESSAGES:]
     cause = (messages or node_lines)[-1]
+    is_in_exception = False  # The message of an exception may have several lines, and its first one says most.
     for previous, message in pairwise(["", *messages]):
-        if ERROR_WORD.search(message) or ANNOUNCEMENT.match(previous):
+        if ANNOUNCEMENT.match(previous):
+            cause, is_in_exception = message, True
+            continue
+        is_in_exception = is_in_exception and may_continue_exception(message)
+        if ERROR_WORD.search(message) and not is_in_exception:
             cause = message
     return PREAMBLE.sub("", cause)

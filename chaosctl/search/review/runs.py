@@ -6,7 +6,6 @@ from dataclasses import replace
 from chaosctl.analysis.facts.run.phases import Phases
 from chaosctl.analysis.metrics.recovery_point import aim_at_write
 from chaosctl.analysis.metrics.vulnerable_step import last_firing_s, trigger_for
-from chaosctl.experiment.values import duration_text
 from chaosctl.faults.node_faults import Operator
 from chaosctl.recording.event_types.consensus import CommandRejected
 from chaosctl.recording.events import events_of
@@ -19,6 +18,7 @@ from chaosctl.search.review.rulings import Ruling, may_pass_by_luck, rulings_of,
 from chaosctl.search.review.schedule import AFTER_S, BEFORE_S, CellSchedule
 from chaosctl.search.seed_job import budgeted_plan
 from chaosctl.support.errors import BadInput
+from chaosctl.support.units import duration_words
 
 MAX_EVENTS = 1_000_000
 """The budget of one run, which takes about a minute. It bounds only the wait, and `--full-length` lifts it."""
@@ -116,11 +116,11 @@ def _too_long(schedule: CellSchedule, other_times: list[KeyedTime], error: Excep
     """Name the times that decide the size of a run. The design is valid, so only that size can be bad input."""
     operator = KeyedTime(min(schedule.design.operator_delay_s or 0, schedule.fault.duration_s), "system.operator_delay")
     longest = max([*schedule.timers.all, operator, *other_times])
-    cause = f"because {longest.key} is {duration_text(longest.seconds)}"
+    cause = f"because {longest.key} is {duration_words(longest.seconds)}"
     if isinstance(error, BadInput):
         return Ruling(Verdict.UNKNOWN, f"A run is too long to simulate, {cause}.", f"Lower {longest.key}.", longest.key)
     shortest = schedule.timers.shortest_period(schedule.design.rate)
-    period = duration_text(round(shortest.seconds, 6))
+    period = duration_words(round(shortest.seconds, 6))
     why = f"A run needs over {MAX_EVENTS:,} events, {cause}, and {shortest.key} causes some every {period}."
     change = f"Raise {shortest.key}" if shortest in schedule.timers.periods else f"Lower {shortest.key}"
     return Ruling(Verdict.UNKNOWN, why, f"{change}, or wait for --full-length, which has no such limit.", shortest.key)

@@ -23,6 +23,7 @@ from chaosctl.recording.spans import merge_spans
 from chaosctl.runner.subjects.timers import DesignTimers
 from chaosctl.search.seed_job import load_fault
 from chaosctl.support.text import safe_name
+from chaosctl.support.units import duration_words
 
 BEFORE_S, AFTER_S = 2, 3
 """The full rate lasts this long before and after each event: two default timeouts of clients, and one to recover."""
@@ -165,8 +166,8 @@ class CellSchedule:
         if self.fault_keys is None:
             sentences.append("The design lacks what this fault would hit, so the run has no fault.")
         elif self.skipped_s:
-            whole = duration_text(self.fault.duration_s)
-            sentences.append(f"This run has the first {self.length_s:.0f}s of the fault's {whole}, and skips the rest.")
+            whole = duration_words(self.fault.duration_s)
+            sentences.append(f"The fault lasts {whole}, and this run has only its first {self.length_s:.0f} s.")
         if self.is_thin:
             sentences.append(f"Between events, it sends only {self.thin_rate:.3g} requests a second.")
         return " ".join(sentences)

@@ -234,7 +234,7 @@ def test_an_operation_that_fails_and_is_never_sent_again_may_be_down_for_the_who
     thresholds = [Threshold(metric="downtime", max=5), Threshold(metric="downtime", f="read", max=5)]
     of_all, of_reads = judge_thresholds(thresholds, run.metrics(), run.recording)
     assert (of_all.result, of_all.bound_f, of_reads.result) == ("unknown", "write", "pass")
-    assert 'too few "write" requests' in of_all.why
+    assert '"write" requests' in of_all.why
 
 
 @pytest.mark.thorough

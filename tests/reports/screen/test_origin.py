@@ -201,6 +201,35 @@ def test_only_a_loss_at_a_power_cut_names_the_promise_that_accepts_it(judged, is
     assert any('"no-fsync"' in note.text for note in notes) == (disk == "lose-unsynced")
 
 
+@pytest.mark.parametrize("disk", ["lose-unsynced", "keep"])
+def test_only_an_outage_after_a_power_cut_names_the_promise_that_waives_the_start(judged, disk):
+    info = {"subject_kind": "service", "waits_for_recovery": True, "leader_event": None, "pattern": ""}
+    builder = RunBuilder(1, workload="echo", recovery_timeout_ns=1000 * MS, **info)
+    builder.event(900, "", "step_judged", "runner", step="")
+    builder.fault(1000, 1500, "crash", name="crash", targets=["n1"], keys={"disk": disk})
+    for at_ms in range(100, 4000, 100):
+        builder.call(at_ms, 5, "ok" if at_ms < 1000 else "fail:crash", f="echo", value="a")
+    unserved = [{"node": "n1", "kind": "echo", "error": "crash", "is_required": True, "symptom": "refuses"}]
+    wait = {"since_ns": 1500 * MS, "until_ns": 3900 * MS, "timeout_ns": 1000 * MS}
+    builder.event(3900, "", "not_recovered", "runner", unserved=unserved, **wait)
+    run = judged(builder, "progress", "echo")
+
+    assert any('"no-power-safety"' in note.text for note in why_notes(run)) == (disk == "lose-unsynced")
+    assert "data" not in answer_of(run)  # An echo server has none.
+
+
+@pytest.mark.parametrize(("repeat_ms", "is_named"), [(500, True), (1600, False)])
+def test_a_lesser_violation_before_any_fault_casts_doubt_on_the_fault(judged, repeat_ms, is_named):
+    builder = violated_at("at-most-once", repeat_ms)
+    builder.call(2500, 5, f="enqueue", value=7)
+    builder.call(3600, 5, f="dequeue", value=None)
+    builder.call(9000, 5, f="dequeue", value=None, final=True)
+    run = judged(builder, "total-queue", "at-most-once")
+
+    assert list(failed_checks(run)) == ["total-queue", "at-most-once"]
+    assert ("at-most-once failed before any fault" in answer_of(run)) == is_named
+
+
 def test_the_answer_tells_apart_the_time_in_which_a_plan_kept_the_only_node_down(store):
     builder = RunBuilder(1, workload="echo", subject_kind="service", waits_for_recovery=True, leader_event=None)
     builder.fault(1000, 4000, "crash", targets=["n1"], keys={"adaptive": True})

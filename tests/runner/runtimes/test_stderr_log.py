@@ -19,6 +19,8 @@ LOGS = {
     "no peer": f"node.js:10\n  throw why;\n  ^\nno peer\n{NODE_END}",
     "Error: ENOENT": f"  ^\n\nError: ENOENT\nEmitted 'error' event on ReadStream instance at:\n    at y\n{NODE_END}",
     "KeyError: 'URL'": "KeyError: 'URL'\n\nERROR:    Application startup failed. Exiting.\n",
+    "Stop: no peer": "Traceback (most recent call last):\n  File x\nStop: no peer\nSee the error above.\n",
+    "FATAL: full": "Traceback (most recent call last):\n  File x\nKeyError: 1\nFATAL: full\n",
     "OSError: no disk": "OSError: no disk\nmake: *** [Makefile:2: run] Error 1\n",
     "FileExistsError: '{data}/a.pid'": "FileExistsError: '/home/me/results/a/2027-1/nodes/api-1/data/a.pid'\n",
     "panic: no leader": f"panic: no leader\n[signal SIGSEGV: code=0x1]\n\n{GO_STACK}exit status 2\n",

@@ -50,6 +50,13 @@ def test_the_answer_is_the_most_important_difference_even_with_one_seed(first):
     assert told(column_of(1, **good), column_of(1, **bad))[0] == (names[0], 1, 0)
 
 
+def test_a_loss_in_one_seed_comes_before_a_latency_in_all():
+    fast = [make_result(seed, lost_writes__all=lost, latency_p50__all=2) for seed, lost in enumerate([0, 46, 0])]
+    slow = column_of(3, lost_writes__all=0, latency_p50__all=20)
+    answer = screen_of(fast, slow).answer
+    assert answer.index("46") < answer.index("latency")
+
+
 def test_the_page_has_the_answer_of_the_screen(tmp_path):
     document = as_document(comparison_of(column_of(1, lost_writes__all=0), column_of(1, lost_writes__all=46)))
     assert compare_screen(document).answer in compare_page(document, tmp_path).partition("<table")[0]

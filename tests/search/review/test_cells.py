@@ -59,7 +59,7 @@ def test_review_has_the_known_answers():
     record_runs(document, folder)
     assert Path(shlex.split(waited["command"])[-1]) == folder / waited["file"]
     run = read_run(folder / waited["run"])
-    assert f"{waited['simulated_s'][0]:.0f}s of the fault's 2m" in run.experiment.description
+    assert f"2 min, and this run has only its first {waited['simulated_s'][0]:.0f} s" in run.experiment.description
 
 
 def test_operator_lets_a_primary_go_on_alone():

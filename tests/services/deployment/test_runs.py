@@ -109,7 +109,7 @@ def test_a_partition_finds_a_lock_first_held_and_then_free(run_example):
     releases = [row.time for row in recording.operations if row.f == "release" and row.type == "invoke"]
     first_ns = min(time_ns for time_ns in releases if time_ns > start_ns)
     assert start_ns + 2 * NS_PER_S < first_ns < end_ns
-    assert "release during faults" not in not_tried(recording)
+    assert '"release" requests during faults' not in not_tried(recording)
 
 
 @pytest.mark.conformance

@@ -7,6 +7,7 @@ they keep a session open. BUG plants one of these:
 
     early-answer   A change is acknowledged before it is on disk.
     forgets-owner  A restart frees the lock.
+    lazy-dequeue   Only the next enqueue writes a dequeue to disk.
     retries        A node forwards a request again after an error, so it may take effect twice.
     no-keep-alive  A node does not notice that the first one has forgotten its session.
 """
@@ -92,7 +93,7 @@ def serve_locally(path):
         status, answer, changes = decide(path.split("/")[1:])
         if changes and BUG == "early-answer":
             threading.Timer(LATE_SYNC_S, write_to_log, [changes]).start()
-        elif changes:
+        elif changes and (BUG, path) != ("lazy-dequeue", "/dequeue"):
             write_to_log(changes)
         state.update(changes or {})
     return status, answer

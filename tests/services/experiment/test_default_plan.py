@@ -59,6 +59,7 @@ def test_a_lock_is_held_during_the_crash_and_skipped_faults_are_reported(tmp_pat
     [
         ("counter", "early-answer", 1, "counter-no-stale-reads"),
         ("queue", "retries", 2, "at-most-once"),
+        ("queue", "lazy-dequeue", 1, "at-most-once"),
         ("store", "no-keep-alive", 2, "progress"),
     ],
 )

@@ -16,7 +16,7 @@ from chaosctl.services.experiment.quick_plan import first_step_goals
 from chaosctl.services.experiment.step import steps_of
 from chaosctl.support.errors import BadInput
 from tests.analysis.checks.recording_builder import RecordingBuilder
-from tests.services.experiment.service_files import assert_survives_a_dump, service_file
+from tests.services.experiment.service_files import OPERATIONS, assert_survives_a_dump, service_file
 
 QUICK = 'plan = "quick"\n'
 LEADER = 'leader = { get = "/leader" }'
@@ -59,6 +59,13 @@ def test_it_is_shorter_than_the_default_plan_and_names_each_step_that_it_leaves_
 
     own_steps, default_steps = ({step.name for step in steps_of(each.faults)} for each in (experiment, default))
     assert set(experiment.generated.left_to_default_plan) == default_steps - own_steps
+
+
+@pytest.mark.parametrize(("promises", "count"), [([], 2), (["at-least-once"], 1)])
+def test_a_queue_that_must_keep_its_dequeues_gets_a_second_power_cut(promises, count):
+    text = service_file(OPERATIONS["queue"], top_level=f"{QUICK}expect.promise = {promises}", duration="")
+    stops = [fault.stop_kind for fault in load(text, catalogue()).faults if isinstance(fault, Crash)]
+    assert stops.count("power cut") == count
 
 
 @pytest.mark.parametrize("system", ["one node", "cluster", "cluster with a leader"])

@@ -83,17 +83,17 @@ def _find_unusable_output(recording: Recording, node: str) -> CheckResult | None
     """Explain a node's silence by answers that it wrote, but that could not reach a client."""
     for malformed in events_of(recording, MalformedLine):
         if malformed.node == node and malformed.line.startswith("{"):  # Other lines are stray logging.
-            return violated(f"{node} sent an unparsable line: {malformed.why}", _line_evidence(malformed))
+            return violated(f"{node} sent an unparsable line: {malformed.why}", line_evidence(malformed))
     for unfinished in events_of(recording, UnfinishedLine):
         if unfinished.node == node and unfinished.line.startswith("{"):
             why = f"{node} wrote its responses without the newline that ends a message."
-            return violated(why, _line_evidence(unfinished))
+            return violated(why, line_evidence(unfinished))
     for unmatched in events_of(recording, NeverAsked):
         if unmatched.node == node:
             why = f"{node} sent responses whose in_reply_to is not the msg_id of a request."
-            return violated(why, _line_evidence(unmatched))
+            return violated(why, line_evidence(unmatched))
     return None
 
 
-def _line_evidence(problem: Problem) -> Evidence:
+def line_evidence(problem: Problem) -> Evidence:
     return timed_evidence(f"{problem.node} wrote {problem.line}", problem.time)
