@@ -121,7 +121,9 @@ def ruled_out_anomalies(run: StoredRun) -> list[str]:
         return []
     denied = denied_anomalies(run)
     main = [_denial(run, anomaly) for anomaly in denied if anomaly.is_main]
-    others = [_denial(run, anomaly) for anomaly in denied if not anomaly.is_main]
+    # An anomaly that says little more than "no write lost" must not take the room of another.
+    lesser = sorted(denied, key=lambda anomaly: anomaly.counted_as == ("lost-writes",))
+    others = [_denial(run, anomaly) for anomaly in lesser if not anomaly.is_main]
     return list(dict.fromkeys([*main, *_counts_of_zero(run), *others]))
 
 
