@@ -285,11 +285,8 @@ def _proof_of(run: StoredRun) -> _Proof:
         return _Proof.ELECTIONS
     if all(check.rank is not Rank.DATA for check in checks):
         return _Proof.PROTOCOL
-    if (
-        recording.info.data_type in STATELESS_DATA_TYPES
-        or may_hide_loss(run)
-        or DURABILITY in skipped_checks(recording)
-    ):
+    is_stateless = recording.info.data_type in STATELESS_DATA_TYPES
+    if is_stateless or may_hide_loss(run) or DURABILITY in skipped_checks(recording):
         return _Proof.RESPONSES
     return _Proof.DATA
 

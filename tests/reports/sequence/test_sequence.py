@@ -26,7 +26,7 @@ FIGURES = {
         "n1>n2,n3 prepare",
         "n2,n3>n1 vote yes",
         "n1>n2 commit$",
-        'n1 crash after.*"commit".* commit/',
+        'n1 crash after.*"commit".* "commit/',
         "n2 commits",
         r"n3>!n1 query the decision \(\d times\)",
         "n1 restart",
@@ -176,7 +176,7 @@ def test_diagram_has_the_rows_of_the_textbook_figure(shipped, name):
 def test_diagram_follows_one_of_many_transactions(simulated):
     lines = rows_as_text(simulated("two-phase-commit/coordinator-crash"))
     assert sum(line.startswith("client>") for line in lines) == 1
-    assert any(re.match('n1 crash before.*"decision".* commit/', line) for line in lines)
+    assert any(re.match('n1 crash before.*"decision".* "commit/', line) for line in lines)
     assert lines[-1].endswith(" aborts")
 
 

@@ -168,7 +168,7 @@ def test_responses_without_a_newline_are_named_as_the_cause(run_nodes):
     run = run_nodes("no-newline", nodes=1, duration="5s")
     assert [node for node, _line in problem_events(run, "unfinished-line")] == ["n1"]
     assert "newline" in run.finished.verdict.checks["well-formed-responses"].why
-    assert not list(node_problems(run.finished))  # The evidence of that check has the line already.
+    assert not list(node_problems(read_run(run.finished.folder)))  # The check's evidence has the line already.
 
 
 @pytest.mark.thorough

@@ -184,7 +184,7 @@ def test_run_beyond_the_budget_names_its_longest_time_and_shortest_period(monkey
     cell = cell_of(at_rate(2, pair("4h")), crash("leader", "8h"))
     assert (cell["verdict"], cell["harms"]) == ("unknown", [])
     assert cell["option"] == "system.options.heartbeat_interval"
-    assert "system.operator_delay is 4h" in cell["why"]
+    assert "system.operator_delay is 4 h" in cell["why"]
 
 
 @pytest.mark.conformance
