@@ -285,10 +285,13 @@ def _proof_of(run: StoredRun) -> _Proof:
         return _Proof.ELECTIONS
     if all(check.rank is not Rank.DATA for check in checks):
         return _Proof.PROTOCOL
-    is_stateless = recording.info.data_type in STATELESS_DATA_TYPES
-    if is_stateless or may_hide_loss(run) or DURABILITY in skipped_checks(recording):
-        return _Proof.RESPONSES
-    return _Proof.DATA
+    return _Proof.DATA if _would_show_loss(run) else _Proof.RESPONSES
+
+
+def _would_show_loss(run: StoredRun) -> bool:
+    if run.recording.info.data_type in STATELESS_DATA_TYPES:
+        return False
+    return not may_hide_loss(run) and DURABILITY not in skipped_checks(run.recording)
 
 
 def _limits_damage(threshold: ThresholdResult) -> bool:
