@@ -124,21 +124,23 @@ def _accepting_threshold(run: StoredRun) -> str:
 
 
 def _accepting_promise(run: StoredRun) -> str:
-    """Return the promise for a service that does not claim to survive the power cut that has failed it, or "".
+    """Return a promise about power cuts that accepts all that has failed, or "" if there is none.
 
-    A promise removes the power cut from a plan. It cannot remove a file's own fault, and only accepts the lost writes.
+    "no-fsync" accepts only lost writes. A plan then crashes the nodes instead, which may show any other failure again.
+    "no-power-safety" also removes the start after a power cut from a plan, but it cannot remove a file's own fault.
     """
     recording, verdict = run.recording, run.verdict
     assert verdict is not None, "a check has failed"
     if recording.info.subject_kind != "service" or verdict.expected is not Verdict.PASS:
         return ""
-    gravest = next(iter(failed_checks(run).values()))
-    is_planned = _has_shown_at_planned_power_cut(gravest, recording)
-    if is_planned and gravest.rank is Rank.PROGRESS:
+    if any(threshold.result is Verdict.FAIL for threshold in verdict.thresholds):  # No promise changes a limit.
+        return ""
+    failed = failed_checks(run)
+    if all(each.rank is Rank.PROGRESS and _has_shown_at_planned_power_cut(each, recording) for each in failed.values()):
         return 'If a power cut may break it: expect.promise = "no-power-safety"'
     if "no-fsync" in recording.info.contract.promises:
         return ""
-    if is_planned or _is_loss_waived_by("no-fsync", recording, verdict.checks):
+    if _is_accepted_by_no_fsync(recording, verdict.checks):
         return 'If a power cut may lose writes: expect.promise = "no-fsync"'
     return ""
 
@@ -152,10 +154,15 @@ def _has_shown_at_planned_power_cut(finding: CheckResult, recording: Recording) 
     return is_power_cut and bool(events_of(recording, StepJudged))
 
 
-def _is_loss_waived_by(promise: str, recording: Recording, checks: dict[str, CheckResult]) -> bool:
+def _is_accepted_by_no_fsync(recording: Recording, checks: dict[str, CheckResult]) -> bool:
     contract = recording.info.contract
-    info = replace(recording.info, contract=replace(contract, promises=(*contract.promises, promise)))
-    return DURABILITY in apply_accepted_losses(replace_recording(recording, info=info), checks, must_fail=()).waived
+    info = replace(recording.info, contract=replace(contract, promises=(*contract.promises, "no-fsync")))
+    judged = apply_accepted_losses(replace_recording(recording, info=info), checks, must_fail=())
+    remaining = [name for name in judged.checks if checks[name].result is Verdict.FAIL]
+    if remaining == [DURABILITY] and judged.checks[DURABILITY].result is Verdict.UNKNOWN:
+        # An earlier fault may have lost some writes too. A plan without its power cut will tell.
+        return _has_shown_at_planned_power_cut(checks[DURABILITY], recording)
+    return not remaining
 
 
 def _effects_of_power_cut(run: StoredRun) -> Iterator[str]:
