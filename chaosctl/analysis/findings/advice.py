@@ -30,6 +30,7 @@ from chaosctl.recording.calls import Call, calls_of, workload_calls
 from chaosctl.recording.event_types.runner import NeverAsked
 from chaosctl.recording.events import events_of
 from chaosctl.recording.recording import Recording
+from chaosctl.support.text import shorten_prose
 from chaosctl.support.units import END_OF_TIME, NS_PER_MS, NS_PER_S, to_ns
 from chaosctl.support.user_code import is_user_file
 
@@ -249,7 +250,7 @@ def load_key(recording: Recording) -> str:
 def error_text(call: Call) -> str:
     """Describe a failed operation, such as "read through n1: net-timeout"."""
     error = call.last.error_description or "no response"
-    return f"{call.invoked.f} through {call.last.node}: {error[:MAX_ERROR_CHARS]}"
+    return f"{call.invoked.f} through {call.last.node}: {shorten_prose(error, MAX_ERROR_CHARS)}"
 
 
 def unmatched_responses_clause(recording: Recording) -> str:

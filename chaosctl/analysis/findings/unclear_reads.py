@@ -12,7 +12,7 @@ from chaosctl.analysis.findings.result import Advice
 from chaosctl.node.messages import UNCLEAR
 from chaosctl.recording.calls import Call, calls_of
 from chaosctl.recording.recording import Recording
-from chaosctl.support.text import plural
+from chaosctl.support.text import plural, shorten_prose
 
 ADVICE = Advice("Name it in `missing`, or in `indeterminate` if it is an error.")
 
@@ -38,5 +38,5 @@ def why_thresholds_are_unclear(recording: Recording) -> CoverageGap | None:
 
 def _gap(calls: list[Call], noun: str) -> CoverageGap:
     reason = f"{len(calls)} {plural(len(calls), noun)} returned no value, but a new field."
-    response = calls[0].last.error_description.removeprefix(f"{UNCLEAR}: ")[:MAX_ERROR_CHARS]
+    response = shorten_prose(calls[0].last.error_description.removeprefix(f"{UNCLEAR}: "), MAX_ERROR_CHARS)
     return CoverageGap("unclear-reads", reason, ADVICE, f"The first was {response}.", depends_on_timing=False)

@@ -19,7 +19,7 @@ from chaosctl.recording.events import events_of
 from chaosctl.recording.recording import Recording
 from chaosctl.recording.records import CANNOT_SERVE, NOT_SENT
 from chaosctl.reports.wording.formatting import join_nonempty
-from chaosctl.support.text import abbreviate, printable, shorten
+from chaosctl.support.text import abbreviate, printable, shorten_prose
 
 NOTABLE_SHARE = 0.1
 """An HTTP status gets a hint if at least this share of the operations ended in it. An election fails fewer."""
@@ -80,7 +80,9 @@ def server_error_note(recording: Recording) -> str:
     [(status, count)] = Counter(call.last.status for call in errors).most_common(1)
     first = next(call for call in errors if call.last.status == status)
     _request, _status, body = first.last.error_description.partition(f"status {status} ")
-    return join_nonempty(": ", f"{count_text(count, 'request')} got status {status}", shorten(body, MAX_BODY_CHARS))
+    return join_nonempty(
+        ": ", f"{count_text(count, 'request')} got status {status}", shorten_prose(body, MAX_BODY_CHARS)
+    )
 
 
 def refused_503_hint(recording: Recording) -> str:

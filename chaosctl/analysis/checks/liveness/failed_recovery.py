@@ -19,6 +19,8 @@ through n1 still time out then:
 A service that keeps exiting, or promptly responds with errors, is *broken*, which no delay can explain.
 """
 
+from itertools import takewhile
+from operator import attrgetter
 from statistics import median
 
 from msgspec.structs import replace
@@ -41,10 +43,12 @@ from chaosctl.analysis.findings.liveness import as_suspected, despite_delays, wh
 from chaosctl.analysis.findings.result import Advice, CheckResult, overdue, untested
 from chaosctl.analysis.findings.slow_recovery import answers_with_errors, delay_by_machine, suspected_for_delay
 from chaosctl.faults.wording import name_nodes
-from chaosctl.recording.calls import calls_named, calls_of
+from chaosctl.recording.calls import Call, calls_named, calls_of
 from chaosctl.recording.event_types.runner import NotRecovered, ProgramsRestarted, UnavailableOperation
 from chaosctl.recording.events import events_of
 from chaosctl.recording.recording import Recording
+from chaosctl.support.grouping import grouped
+from chaosctl.support.text import plural, shorten_prose
 from chaosctl.support.units import NS_PER_MS, NS_PER_S, to_ns
 
 MAX_SHOWN_OPERATIONS = 6
@@ -75,7 +79,9 @@ def find_outage(recording: Recording) -> CheckResult | None:
     why = _outage_text(recording, outage, worst)
     evidence = [
         timed_evidence(
-            f"{each.kind} through {each.node} still failed", outage.until_ns, f": {each.error[:MAX_ERROR_CHARS]}"
+            f"{each.kind} through {each.node} still failed",
+            outage.until_ns,
+            f": {shorten_prose(each.error, MAX_ERROR_CHARS)}",
         )
         for each in unserved[:MAX_SHOWN_OPERATIONS]
         if each.node  # An election that has not settled is listed too, but without a node.
@@ -231,6 +237,22 @@ def _may_have_lost_each_attempt(recording: Recording, outage: NotRecovered, oper
     return operation.error == "net-timeout" and info.setup.is_lossy and info.sees_messages and had_few_attempts
 
 
+def _last_failures_of_other_kinds(recording: Recording, outage: NotRecovered, node: str) -> list[Call]:
+    """Return the requests of a node since the last fault that no success of their kind has followed.
+
+    The runner does not probe every kind. One that it has not probed is not in `unserved`, although it may fail too.
+    """
+    listed = {operation.kind for operation in outage.unserved if operation.node == node}
+    faults = [fault for fault in Phases.of(recording).faults if fault.start_ns < outage.until_ns]
+    since_ns = max((fault.release_ns for fault in faults), default=0)
+    calls = [call for call in calls_of(recording) if call.node == node and since_ns <= call.sent_ns <= outage.until_ns]
+    failures: list[Call] = []
+    for kind, of_kind in grouped(calls, attrgetter("kind")).items():
+        if kind not in listed:
+            failures += takewhile(lambda call: not call.has_result, reversed(of_kind))
+    return failures
+
+
 # Wording.
 
 
@@ -276,7 +298,11 @@ def _outage_text(recording: Recording, outage: NotRecovered, worst: UnavailableO
         text += f" after {earlier_faults[-1].name}"
 
     waited_s = (outage.until_ns - outage.since_ns) / NS_PER_S
-    return f"{text}, although chaosctl waited {waited_s:.1f} s with no fault active."
+    text += f", although chaosctl waited {waited_s:.1f} s with no fault active"
+    if failures := _last_failures_of_other_kinds(recording, outage, worst.node):
+        kinds = " and ".join(sorted({f'"{call.kind}"' for call in failures}))
+        text += f"; the last {len(failures)} {kinds} {plural(len(failures), 'request')} to {worst.node} failed too"
+    return f"{text}."
 
 
 def _effect_of_restart(recording: Recording, outage: NotRecovered) -> str:

@@ -18,7 +18,7 @@ from chaosctl.recording.event_types.runner import (
 from chaosctl.recording.events import events_of
 from chaosctl.recording.recording import Recording
 from chaosctl.support.errors import ADAPTER_EXIT_PREFIX
-from chaosctl.support.text import abbreviate, as_sentence
+from chaosctl.support.text import abbreviate, as_sentence, shorten_prose
 from chaosctl.support.units import END_OF_TIME
 
 
@@ -62,7 +62,7 @@ def _find_failing_writes(recording: Recording) -> CheckResult | None:
     first = failing.errors[0]
     amount = f"{len(failing.errors)} of {failing.write_count} {first.kind} requests"
     claim = f'The {failing.version} version failed {amount} in the stage "{stage_at(recording, first.ended_ns)}".'
-    error = first.last.error_description[:MAX_ERROR_CHARS]
+    error = shorten_prose(first.last.error_description, MAX_ERROR_CHARS)
     evidence = operation_evidence(first.last, f"{first.kind} through {first.node} failed with {first.last.error_label}")
     return violated(claim, evidence).with_detail(as_sentence(f"{first.node} responded with {error}"))
 
@@ -79,7 +79,7 @@ def _find_lasting_error(recording: Recording) -> CheckResult | None:
     kinds = abbreviate(list(dict.fromkeys(each.kind for each in alike)))
     nodes = abbreviate(list(dict.fromkeys(each.node for each in alike)))
     claim = f'The {version} version keeps failing {kinds} in the stage "{stage_at(recording, failure.time)}".'
-    error = first.error[:MAX_ERROR_CHARS]
+    error = shorten_prose(first.error, MAX_ERROR_CHARS)
     evidence = timed_evidence(f"{first.kind} through {first.node} still failed", failure.time, f": {error}")
     return violated(claim, evidence).with_detail(as_sentence(f"{nodes} responded with {error}"))
 
