@@ -33,7 +33,7 @@ from chaosctl.recording.files.verdict_document import Reason
 from chaosctl.recording.recording import Recording
 from chaosctl.recording.spans import Span, intersect_spans, merge_spans, total_length_ns
 from chaosctl.support.text import plural
-from chaosctl.support.units import NS_PER_MS
+from chaosctl.support.units import NS_PER_MS, NS_PER_S
 
 DELAY_COST = 3
 """A delay disturbs a system for this many times its length: queues must drain, and a leader may be elected."""
@@ -102,7 +102,7 @@ def describe_disturbance(recording: Recording, *, with_short_delays: bool = Fals
 
     has_stalled = any(is_stall(event) for event in events_of(recording, MachineBusy))
     stall = describe_busy_machine(recording) if has_stalled else None
-    return _describe_missed_rate(recording) or stall or _describe_late_messages(recording)
+    return _describe_missed_rate(recording) or stall or describe_late_messages(recording)
 
 
 def describe_busy_machine(recording: Recording) -> Reason | None:
@@ -168,12 +168,24 @@ def _describe_missed_rate(recording: Recording) -> Reason | None:
     return None
 
 
-def _describe_late_messages(recording: Recording) -> Reason | None:
-    """Return by how much the machine delayed all messages, and what to do about it; None if it hardly did."""
+def describe_late_messages(recording: Recording, slowdown: float = 1) -> Reason | None:
+    """Return by how much the machine delayed all messages, and what to do about it; None if it hardly did.
+
+    Give the `slowdown` that a verdict has inferred from that, because a few milliseconds cannot explain seconds.
+    """
     for event in events_of(recording, MessagesLate):
         symptom = f"it delayed each message by {event.mean_ns / NS_PER_MS:.1f} ms on average"
+        if slowdown > 1:
+            symptom += f", so any step, such as a restart, may have taken {slowdown:.1f} times as long"
         return _busy_text(recording, symptom)
     return None
+
+
+def describe_delay_behind_outage(recording: Recording, delay: Delay) -> Reason:
+    """Return how one brief delay can explain a long outage, and what to do about it."""
+    start_ns, length_ns = delay
+    wait = f"a process waited {length_ns / NS_PER_MS:.0f} ms at {start_ns / NS_PER_S:.3f} s"
+    return _busy_text(recording, f"{wait}, which may have started an outage")
 
 
 def _busy_text(recording: Recording, symptom: str) -> Reason:

@@ -12,18 +12,22 @@ For example, after a delay of 0.1 s in a run of 10 s, an availability may be too
 stands for 0.79 to 0.83. The metric's `unit` and `better` say how such times translate into its values.
 """
 
+from collections.abc import Sequence
+from itertools import product
 from math import ceil, inf
+from operator import itemgetter
 from typing import NamedTuple, cast
 
 from chaosctl.analysis.facts.requests.drains import drains_of
-from chaosctl.analysis.facts.run.phases import ALL, PhaseName
-from chaosctl.analysis.findings.busy_machine import DELAY_COST, delays_of, disturbed_spans
+from chaosctl.analysis.facts.run.phases import ALL, FaultPeriod, PhaseName
+from chaosctl.analysis.findings.busy_machine import DELAY_COST, Delay, delays_of, disturbed_spans
 from chaosctl.analysis.metrics.clients import LatencyPercentile, latency_percentile_ms
 from chaosctl.analysis.metrics.demand import Slice, demand_of
 from chaosctl.analysis.metrics.downtime import Downtime
 from chaosctl.analysis.metrics.metric import Metric
 from chaosctl.analysis.metrics.outages import outages_of
-from chaosctl.recording.calls import workload_calls
+from chaosctl.faults.node_faults import Crash
+from chaosctl.recording.calls import Call, workload_calls
 from chaosctl.recording.event_types.runner import MachineBusy, MessagesLate, RateNotKept
 from chaosctl.recording.events import events_of
 from chaosctl.recording.files.measurements import MeasuredValue
@@ -64,13 +68,17 @@ class _Margins(NamedTuple):
     """The factor by which late messages may have slowed the whole system, on top of `too_bad`."""
 
 
-def idle_range(metric: Metric, measured: MeasuredValue, recording: Recording) -> tuple[float, float]:
-    """Return the lowest and the highest value that the measured disturbance can explain."""
+def idle_range(
+    metric: Metric, measured: MeasuredValue, recording: Recording, *, with_slowdown: bool = True
+) -> tuple[float, float]:
+    """Return the lowest and the highest value that the disturbance can explain, with or without `slowdown_of`."""
     value = measured.value
     assert value is not None, "a missing value has no range"
     margins = _margins(measured, recording)
     if isinstance(metric, Downtime) and recording.info.service.has_endpoints:
         margins = _for_outage_elsewhere(margins, measured, recording)
+    if not with_slowdown:
+        margins = margins._replace(slowdown=1)
     too_good, too_bad, slowdown = margins
     are_messages_on_time = slowdown == 1
 
@@ -98,6 +106,41 @@ def idle_range(metric: Metric, measured: MeasuredValue, recording: Recording) ->
         case _, "lower":  # A cost, such as elections. A delay can cause any number of elections, or hide one.
             high = _extrapolated(value, too_good.share) + len(_too_good_spans(recording))
     return max(0, low), high
+
+
+def slowdown_of(recording: Recording) -> float:
+    """Return the factor by which every step may have been slower, judging by how late the messages were."""
+    return 1 + sum(event.mean_ns for event in events_of(recording, MessagesLate)) / FASTEST_LINK_NS
+
+
+def highest_availability(measured: MeasuredValue, recording: Recording) -> float:
+    """Return an availability that no faster machine can exceed, because the faults alone have cost the rest.
+
+    A request fails on any machine if its client's own node is stopped from when it is due until its timeout. One that
+    has met a delay does not count, because the delay may have lengthened the fault, or made its client fail over late.
+    """
+    demand = demand_of(recording)
+    samples = demand.by_slice.get(slice_of(measured), [])
+    disturbed = _too_bad_spans(recording)
+    possible_weight = 0
+    for sample in samples:
+        call = sample.call
+        is_doomed = not sample.is_censored and _has_timed_out_at_stopped_node(call, demand.phases.faults)
+        if not is_doomed or overlapping_spans(disturbed, (call.due_ns, call.ended_ns)):
+            possible_weight += sample.weight
+    return possible_weight / sum(sample.weight for sample in samples) if samples else 1
+
+
+def _has_timed_out_at_stopped_node(call: Call, faults: Sequence[FaultPeriod]) -> bool:
+    if not call.has_timed_out or call.nodes != {call.home}:
+        return False
+    for period in faults:
+        fault = period.row.fault
+        may_still_serve = isinstance(fault, Crash) and fault.stop_kind == "graceful shutdown"
+        is_stopped = bool(fault.stops_node_as) and call.home in period.row.targets and not may_still_serve
+        if is_stopped and period.start_ns <= call.due_ns and call.deadline_ns <= period.release_ns:
+            return True
+    return False
 
 
 def dropped_if_idle(recording: Recording, node: str = "") -> int:
@@ -154,7 +197,6 @@ def _margins(measured: MeasuredValue, recording: Recording) -> _Margins:
     # Late messages. They slow every step of the system, so they make a duration longer by a factor.
     extra_per_message_ns = sum(event.mean_ns for event in events_of(recording, MessagesLate))
     extra_per_operation_ns = MAX_HOPS * extra_per_message_ns
-    slowdown = 1 + extra_per_message_ns / FASTEST_LINK_NS
     # If they use up a tenth of the timeout, we allow for a tenth of the operations to time out.
     too_bad_share += extra_per_operation_ns / to_ns(recording.info.timeout)
     too_good_ns += extra_per_operation_ns
@@ -162,7 +204,7 @@ def _margins(measured: MeasuredValue, recording: Recording) -> _Margins:
     return _Margins(
         too_good=_Margin(min(1, too_good_share), too_good_ns),
         too_bad=_Margin(min(1, too_bad_share), too_bad_ns),
-        slowdown=slowdown,
+        slowdown=slowdown_of(recording),
     )
 
 
@@ -213,19 +255,29 @@ def _too_bad_spans(recording: Recording) -> list[Span]:
         end_ns = recording.info.end_ns
         return merge_spans([*spans, (min(first_delay_ns, end_ns), end_ns)])
 
-    # One late heartbeat may start an outage that lasts for the rest of a fault.
-    outages = []
+    return merge_spans([*spans, *(outage for outage, _ in _outages_begun_in_delays(recording))])
+
+
+def delay_behind_outage(recording: Recording, span: Span) -> Delay | None:
+    """Return the longest delay that may have started an outage in this time, or None if there is none."""
+    delays = [delay for outage, delay in _outages_begun_in_delays(recording) if overlapping_spans([outage], span)]
+    return max(delays, key=itemgetter(1), default=None)
+
+
+@cached_per_recording
+def _outages_begun_in_delays(recording: Recording) -> list[tuple[Span, Delay]]:
+    """Return each outage with each delay that may have started it, as one late heartbeat can."""
+    pairs = []
     for selection in demand_of(recording).by_slice:
         if selection.phase != ALL:
             continue
         # Blame a delay for an outage if it came while the outage's first operation could still have been answered.
         under_way_ns = _slowest_answer_ns(recording, selection)
-        outages += [
-            outage.span
-            for outage in outages_of(recording).counted_for_slice(selection)
-            if outage.seconds and overlapping_spans(spans, (outage.start_ns, outage.start_ns + under_way_ns))
-        ]
-    return merge_spans([*spans, *outages])
+        outages = [outage for outage in outages_of(recording).counted_for_slice(selection) if outage.seconds]
+        for outage, delay in product(outages, delays_of(recording)):
+            if overlapping_spans(disturbed_spans([delay]), (outage.start_ns, outage.start_ns + under_way_ns)):
+                pairs.append((outage.span, delay))
+    return pairs
 
 
 def _share_within(spans: list[Span], measured: MeasuredValue, recording: Recording) -> float:

@@ -18,6 +18,7 @@ from typing import NamedTuple
 
 from chaosctl.analysis.checks.evidence import at_time, count_text, time_text
 from chaosctl.analysis.facts.run.phases import AFTER, ALL, FaultPeriod
+from chaosctl.analysis.findings.losses import faults_between
 from chaosctl.analysis.metrics import load as load_metric
 from chaosctl.analysis.metrics.clients import LatencyPercentile
 from chaosctl.analysis.metrics.consistency import checked_reads, lost_writes
@@ -32,7 +33,7 @@ from chaosctl.recording.recording import Recording
 from chaosctl.recording.records import NOT_SENT
 from chaosctl.recording.spans import Span
 from chaosctl.support.grouping import grouped
-from chaosctl.support.units import NS_PER_MS
+from chaosctl.support.units import NS_PER_MS, to_ns
 
 MAX_GROUPS = 3
 """Operations are grouped by how they ended, such as with a timeout. At most this many groups get a sentence."""
@@ -75,6 +76,16 @@ def missed_span(threshold: ThresholdResult, selection: Slice, recording: Recordi
     if missed is None or not missed.calls:
         return None
     return min(call.due_ns for call in missed.calls), max(call.last.time for call in missed.calls)
+
+
+def faults_of_missed_requests(threshold: ThresholdResult, recording: Recording) -> tuple[FaultPeriod, ...]:
+    """Return the faults at the time of the operations that missed a threshold, unless one missed it before them all."""
+    if threshold.missed_span_ns is None:
+        return ()
+    first_due_ns, last_ended_ns = threshold.missed_span_ns
+    faults = faults_between(recording, first_due_ns, last_ended_ns)
+    first_deadline_ns = first_due_ns + to_ns(recording.info.timeout)
+    return faults if any(fault.start_ns <= first_deadline_ns for fault in faults) else ()
 
 
 # Which operations missed the threshold.

@@ -4,8 +4,10 @@
     fail     A partition isolated n1 (leader), so 36 acknowledged writes were lost. Every request succeeded.
     fail     n1 exited unexpectedly at 0.517 s with status 1: 'ValueError: no peer to gossip with'.
     unknown  Fault "loss" had no effect: it affected no node and no message.
+    unknown  The downtime was 6.1 s, against a limit of 5 s, but that proves nothing. The machine was busy: ...
 
-So a failure begins with what has failed, and an unknown verdict with what is missing. Neither begins with good news.
+So a failure begins with what has failed, and an unknown verdict with what is missing or in doubt.
+Neither begins with good news.
 The word "so" follows only a fault without which the failure does not happen (`findings/blame.py`).
 For a real program, the second sentence says instead where the failure first showed (`origin.py`).
 """
@@ -16,6 +18,7 @@ from chaosctl.analysis.checks import DURABILITY, STAYS_READABLE
 from chaosctl.analysis.checks.consensus.stale_leaders import Fencing
 from chaosctl.analysis.checks.data_types.readable_records import describe_first_error
 from chaosctl.analysis.checks.evidence import at_time
+from chaosctl.analysis.facts.requests.survivors import nodes_serving_through
 from chaosctl.analysis.facts.run.fault_impact import effective_occurrences
 from chaosctl.analysis.facts.run.phases import FaultPeriod
 from chaosctl.analysis.facts.run.steps import early_stop
@@ -24,8 +27,10 @@ from chaosctl.analysis.findings.blame import Blame, blame_of, fault_behind_comma
 from chaosctl.analysis.findings.onset import step_control_of
 from chaosctl.analysis.metrics import measures_damage
 from chaosctl.analysis.verdict.checking import skipped_checks
+from chaosctl.analysis.verdict.missed_thresholds import faults_of_missed_requests
 from chaosctl.faults.fault import Fault
-from chaosctl.faults.node_faults import Crash
+from chaosctl.faults.node_faults import Crash, Pause
+from chaosctl.faults.wording import name_nodes
 from chaosctl.recording.files.measurements import MeasuredValue
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.files.verdict_document import (
@@ -81,6 +86,9 @@ def answer_of(run: StoredRun, *, names_all_damage: bool = False) -> str:
     verdict = run.verdict
     if verdict is None:
         clauses = [as_clause(note) for note in run.recording.notes[:1]] or ["the run has no verdict"]
+    elif doubted := _limit_doubted_for_machine(run):
+        measurement, *others = _clauses_of_missed_limit(run, doubted)
+        clauses = [f"{measurement}, but that proves nothing", as_clause(doubted.claim), *others]
     elif verdict.verdict is Verdict.UNKNOWN:
         clauses = [as_clause(verdict.claim), "" if has_tested_nothing(run) else data_clause(run)]
     elif verdict.verdict is Verdict.FAIL:
@@ -104,9 +112,27 @@ def _clauses_of_failure(run: StoredRun) -> list[str]:
         return [exception]
     if missed := _missed_limit(run):
         return _clauses_of_missed_limit(run, missed)
+    if clauses := _clauses_of_fatal_start(run):
+        return clauses
     if main_anomaly(run) or _first_failed(run, is_about_data=True):
         return [data_clause(run), _exit_clause(run) or clients_clause(run)]
     return [_exit_clause(run) or _first_failed(run, is_about_data=False), data_clause(run)]
+
+
+def _clauses_of_fatal_start(run: StoredRun) -> list[str]:
+    """Tell a version that does not start, and who kept serving. That exit also fails `progress`, but is told once."""
+    failed = failed_checks(run)
+    rollout = failed.get("rolls-out")
+    exits = next((check for check in failed.values() if check.has_exits), None)
+    if len(failed) != 2 or not (rollout and rollout.evidence and exits and exits.evidence) or main_anomaly(run):
+        return []
+    exit_ns = exits.evidence[0].time_ns
+    if exit_ns is None or exit_ns != rollout.evidence[0].time_ns:
+        return []
+    survivors = nodes_serving_through(run.recording, exit_ns)
+    serving = f"{name_nodes(survivors)} kept serving" if survivors else ""
+    data = "no check found wrong data" if is_data_intact(run) else ""
+    return [as_clause(rollout.claim), join_nonempty(", and ", serving, clients_clause(run)), data]
 
 
 def _origin_and_stop_clauses(run: StoredRun) -> list[str]:
@@ -157,11 +183,17 @@ def brief_answer(run: StoredRun) -> str:
 
 def _brief_reason(run: StoredRun, verdict: VerdictDocument) -> str:
     if missed := _missed_limit(run):
-        value = measured_text(run, missed.metric, missed) or NOT_MEASURED
-        return f"missed {threshold_text(missed, unit_of(run, missed.metric))} with {value}"
+        return _brief_miss(run, missed)
+    if (doubted := _limit_doubted_for_machine(run)) and doubted.is_suspected:
+        return f"{_brief_miss(run, doubted)}, but the machine was busy"
     if verdict.verdict is Verdict.UNKNOWN:
         return as_clause(verdict.claim)
     return _first_failed(run, is_about_data=True) or _clauses_of_failure(run)[0]
+
+
+def _brief_miss(run: StoredRun, missed: ThresholdResult) -> str:
+    value = measured_text(run, missed.metric, missed) or NOT_MEASURED
+    return f"missed {threshold_text(missed, unit_of(run, missed.metric))} with {value}"
 
 
 def _brief_pass(run: StoredRun) -> str:
@@ -235,6 +267,8 @@ def _past_event(recording: Recording, fault: FaultPeriod) -> str:
 
 
 def _noun_of(fault: Fault) -> str:
+    if isinstance(fault, Pause):
+        return "the pause"
     if not isinstance(fault, Crash):
         return fault.noun_phrase(None)
     return "the wiped disk" if fault.disk == "wipe" else f"the {fault.stop_kind}"
@@ -354,11 +388,24 @@ def _missed_limit(run: StoredRun) -> ThresholdResult | None:
     return min(missed, key=lambda threshold: not measures_damage(threshold.metric), default=None)
 
 
+def _limit_doubted_for_machine(run: StoredRun) -> ThresholdResult | None:
+    """Return the measured threshold that a busy machine has left unknown, if the verdict is so for that reason."""
+    verdict = run.verdict
+    if verdict is None or verdict.verdict is not Verdict.UNKNOWN:
+        return None
+    doubted = [threshold for threshold in run.thresholds if threshold.disturbance and threshold.value is not None]
+    if all(threshold.metric != verdict.cause for threshold in doubted):
+        return None
+    return min(doubted, key=lambda threshold: not threshold.is_suspected)  # A missed one comes first.
+
+
 def _clauses_of_missed_limit(run: StoredRun, missed: ThresholdResult) -> list[str]:
     """Tell the missed limit, and then what became of the data and the clients, unless the limit is about that."""
     clause = _missed_threshold_clause(run, missed)
-    first_missed = next(threshold for threshold in run.thresholds if threshold.result is Verdict.FAIL)
-    if missed is first_missed:  # Control runs judge only that one.
+    first_missed = next((threshold for threshold in run.thresholds if threshold.result is Verdict.FAIL), None)
+    if missed.is_suspected or run.recording.info.has_real_programs:  # No control run has tested a fault.
+        clause = _with_faults_of_its_time(run.recording, missed, clause)
+    elif missed is first_missed:  # Control runs judge only that one.
         clause = _with_causes(run.recording, blame_of(run), clause)
     if missed.metric == "dual-leader-time" and _has_idle_stale_leader(run):
         return [f"{clause}, but the stale leader did no work", clients_clause(run)]
@@ -367,6 +414,18 @@ def _clauses_of_missed_limit(run: StoredRun, missed: ThresholdResult) -> list[st
     if missed.metric == "downtime":
         return [join_nonempty(", and ", clause, requests_clause(run)), data_clause(run)]
     return [clause, join_nonempty("; ", data_clause(run), clients_clause(run))]
+
+
+def _with_faults_of_its_time(recording: Recording, missed: ThresholdResult, clause: str) -> str:
+    """Begin with "with the pause of n2", which does not claim that the fault is the cause."""
+    faults = faults_of_missed_requests(missed, recording)
+    if not faults or len(faults) > MAX_CAUSES:
+        return clause
+    nouns = []
+    for period in faults:
+        victims = f" of {name_nodes(period.row.targets)}" if period.row.fault.stops_node_as else ""
+        nouns.append(_noun_of(period.row.fault) + victims)
+    return f"with {' and '.join(dict.fromkeys(nouns))}, {clause}"
 
 
 def _missed_threshold_clause(run: StoredRun, threshold: ThresholdResult) -> str:

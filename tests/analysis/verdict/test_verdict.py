@@ -291,7 +291,7 @@ def test_a_disturbed_run_says_so_and_withholds_only_margins_that_it_can_explain(
     assert (idle.verdict, idle.disturbance) == (on_idle_machine, "")
     assert busy.verdict == on_busy_machine
     assert busy.disturbance
-    assert (busy.thresholds[0].why == busy.disturbance) == (on_busy_machine == "unknown")
+    assert (busy.thresholds[0].disturbance == busy.disturbance) == (on_busy_machine == "unknown")
 
 
 @pytest.mark.thorough
