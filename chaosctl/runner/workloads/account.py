@@ -142,7 +142,7 @@ class AccountScripts(Scripts):
             if value is not None:
                 raise ValueError(f"a {f} takes no value")
             return Invocation(f)
-        if not isinstance(value, int) or value < 1:
+        if type(value) is not int or value < 1:
             raise ValueError(f"a {f} takes an amount, from 1")
         return self.workload.new_entry(f, amount=value)
 

@@ -119,7 +119,7 @@ class ConsensusScripts(Scripts):
         return proposals + [Invocation("learn", node=node) for node in self.workload.learners[:2]]
 
     def scripted(self, f: str, value: Any) -> Invocation:
-        is_valid = isinstance(value, int | str) if f == "propose" else value is None
+        is_valid = type(value) in (int, str) if f == "propose" else value is None
         if not is_valid:
             raise ValueError("a propose takes a value, a learn takes none")
         return Invocation(f, value)
@@ -220,7 +220,7 @@ class TasksScripts(Scripts):
 
     def scripted(self, f: str, value: Any) -> Invocation:
         """Return a task by its number, or an audit, which takes no value."""
-        if f == "task" and not isinstance(value, int):
+        if f == "task" and type(value) is not int:
             raise ValueError("a task takes its number")
         if f == "audit" and value is not None:
             raise ValueError("an audit takes no value")

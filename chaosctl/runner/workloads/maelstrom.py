@@ -197,6 +197,8 @@ class CommutativeScripts(Scripts):
             raise ValueError("a read takes no value")
         if f != "read" and value is None:
             raise ValueError(f"{f} takes the value to {'remove' if f == 'remove' else 'add'}")
+        if self.workload.read_type is int and isinstance(value, bool):
+            raise ValueError("an amount is a number, and not true or false")
         return Invocation(f, value)
 
 

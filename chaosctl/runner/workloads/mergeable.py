@@ -92,6 +92,8 @@ class MergeableScripts(Scripts):
         if f == "read" and isinstance(value, int | str):
             return Invocation(f, [script_key(value), None])
         if f != "read" and isinstance(value, list) and len(value) == 2:
+            if f == "increment" and isinstance(value[1], bool):
+                raise ValueError("an amount is a number, and not true or false")
             return Invocation(f, [script_key(value[0]), value[1]])
         expected_value = "a key" if f == "read" else "[key, element or amount]"
         raise ValueError(f"a {f} takes {expected_value}")

@@ -150,7 +150,7 @@ class ShopScripts(Scripts):
             if value is not None:
                 raise ValueError(f"{f} take no value")
             return Invocation(f)
-        if not isinstance(value, int) or value < 0:
+        if type(value) is not int or value < 0:
             meaning = "an order" if f == "track" else "an item, from 0"
             raise ValueError(f"{f} takes an integer: {meaning}")
         return self.workload.new_order(value) if f == "order" else Invocation(f, value)
