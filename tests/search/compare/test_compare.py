@@ -168,6 +168,12 @@ def test_a_lower_bound_is_never_rated_as_the_lower_value(unended_s, ratings):
     assert [document["metrics"][0]["values"][1]["rating"] for document in documents] == ratings
 
 
+@pytest.mark.parametrize(("counts", "cell"), [((0, 1), "1"), ((2, 3), "3"), ((2, 4), "3")])
+def test_the_median_of_a_count_is_rounded_up_to_a_whole_number(counts, cell):
+    results = [make_result(seed, lost_writes__all=count) for seed, count in enumerate(counts)]
+    assert screen_of(results).table.rows == [["lost-writes", cell]]
+
+
 def test_partial_sample_shows_its_size():
     [[_name, cell]] = screen_of([make_result(0, failover_time__all=0.1), make_result(1)]).table.rows
     assert cell.startswith("0.10 s")
