@@ -94,6 +94,8 @@ def _adaptations(experiment: Experiment, timeouts: Timeouts) -> Iterator[_Adapta
     grown = [option for option in timeouts.used_options.values() if option.has_grown and not option.follows_clients]
     if grown and not stated_factor:
         noun = "protocol timeouts" if any(option.is_timeout for option in grown) else "protocol intervals"
+        if any(option.fixed_s is not None for option in timeouts.used_options.values()):  # Those have not grown.
+            noun = join_names([option.key.removeprefix("system.options.") for option in grown])
         factor = max(option.default_s / option.local_default_s for option in grown)
         yield _Adaptation(noun, f"{factor:g} times as long", slow_network)
 

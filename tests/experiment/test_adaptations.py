@@ -180,6 +180,14 @@ def test_the_notes_name_what_was_adapted(text, adapted):
     assert re.search(adapted, " ".join(notes))
 
 
+def test_the_notes_do_not_say_that_a_timeout_of_the_file_was_adapted():
+    text = file_of("raft", latency_ms=11, rest='system.options.election_timeout_min = "500ms"')
+    note = " ".join(notes_of_run(text)["Adapted"])
+    assert "heartbeat_interval" in note
+    assert "election_timeout" not in note
+    assert "protocol timeouts" not in note
+
+
 # The two questions of Paxos.
 
 MAJORITY = '{ kind = "crash", target = "majority", at = "1s", duration = "200ms", disk = "%s" }'
