@@ -671,7 +671,7 @@ class EventualOptions(Options, frozen=True):
         if self.keeps_siblings():
             return {}
         if self.timestamps == "wall":
-            return {"conflict": "Last-writer-wins keeps an older write if its node's clock is ahead."}
+            return {"conflict": "Last-writer-wins can keep an older write if the nodes' clocks differ."}
         return {"conflict": "Last-writer-wins keeps an older write with a higher Lamport clock."}
 
     def facts(self) -> Facts:
