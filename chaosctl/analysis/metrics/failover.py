@@ -4,8 +4,10 @@
     |───── detection-time ────────|                                |
     |───── failover-time ───────────────────────────────────────|
 
-A *term* is the time in which one node is the leader. A fault *hits* a leader if it targets it or cuts it off from a
-majority. Several faults may hit one leader during its term, but at most one of them counts as the cause of its end.
+A *term* is the time in which one node is the leader. A fault *hits* a leader if it targets it or cuts it off
+(`facts/consensus/cut_off_leaders.py`). If the leader is cut off when its term ends, the failover began when it was cut
+off, and no other fault matters. Otherwise the recording does not say which fault ended the term, so the failover began
+somewhere between the first and the last of the faults that can have done it.
 
 The leader of a task queue copies its records to a standby, which is *promoted* if the leader fails. The standby may
 lack the newest records, so it asks the workers for theirs, and starts each task again whose state it does not know.
@@ -15,6 +17,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from operator import attrgetter
 from typing import NamedTuple
 
+from chaosctl.analysis.facts.consensus.cut_off_leaders import cut_offs_of, is_partition, separated_from
 from chaosctl.analysis.facts.consensus.leadership import (
     LeaderTerm,
     leader_at,
@@ -29,6 +32,7 @@ from chaosctl.analysis.metrics.failure_detectors import crash_detections
 from chaosctl.analysis.metrics.fault_onset import onset_of
 from chaosctl.analysis.metrics.metric import (
     COMMAND_TIME,
+    UNCERTAIN_CAUSE,
     Interval,
     Metric,
     Observed,
@@ -61,6 +65,7 @@ class DetectionTime(Metric):
     unit = "s"
     better = "lower"
     needs = (FAULT, AnyOf(events=("suspected", "election_started")))
+    revision = 2  # In revision 1, the time could run from a harmless fault, and not from a crash that cost the quorum.
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the longest time; nothing if there was nothing to detect."""
@@ -77,8 +82,10 @@ class FailoverTime(Metric):
     terms, each time without a leader counts too, and the report then says so. The value is the longest one.
 
     - `extra.each` lists all these times.
-    - A fault counts if it targets the leader, or if it is a partition that leaves the leader without a majority.
-      Any other counts if the leader steps down while it is active, as when its followers have crashed.
+    - If the leader is crashed, paused or without its majority when its term ends, the time runs from when that began.
+      So it runs from the second of two followers that crash, and not from a clock fault that came before.
+    - Any other fault counts if it targets the leader, or if the leader steps down while it is active. If several can
+      have ended the term, the time runs from the first, and the last widens the bounds by `extra.cause_s`.
     - A fault that the leader survived on its own does not count.
     - Nor does an operator's command that makes a node the leader, or leaves it so.
     - If there was no failover, the value is a lower bound.
@@ -91,7 +98,9 @@ class FailoverTime(Metric):
     unit = "s"
     better = "lower"
     needs = (LEADER, FAULT)
-    revision = 2  # In revision 1, a fault on the followers counted only once the leader stepped down.
+    # In revision 1, a fault on the followers counted only once the leader stepped down. In revision 2, the time could
+    # run from a harmless fault.
+    revision = 3
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the longest time; nothing if no fault ended a leader's term."""
@@ -149,6 +158,8 @@ class _Reaction(NamedTuple):
 
     fault: FaultPeriod
     interval: Interval
+    latest_start_ns: int = 0
+    """If another fault may be the cause instead, the latest time at which the interval may have started."""
 
 
 def _failovers(observed: Observed) -> list[_Reaction]:
@@ -170,16 +181,28 @@ def _all_failovers(observed: Observed) -> list[_Reaction]:
     # One long fault can end several terms, and a fault on the followers can end a term too.
     for vacancy in _times_without_leader(observed):
         active_faults = [fault for fault in observed.phases.faults if fault.start_ns <= vacancy.start_ns < fault.end_ns]
-        is_counted = any(wait.start_ns <= vacancy.start_ns and vacancy.end_ns <= wait.end_ns for _, wait in failovers)
+        waits = [failover.interval for failover in failovers]
+        is_counted = any(wait.start_ns <= vacancy.start_ns and vacancy.end_ns <= wait.end_ns for wait in waits)
         if active_faults and not is_counted:
-            failovers.append(_wait_for_leader(observed, active_faults[-1], vacancy))
+            failovers.append(_wait_for_leader(observed, active_faults, vacancy))
     return sorted(failovers, key=lambda failover: failover.interval.start_ns)
 
 
-def _wait_for_leader(observed: Observed, fault: FaultPeriod, vacancy: Interval) -> _Reaction:
+def _wait_for_leader(observed: Observed, active_faults: list[FaultPeriod], vacancy: Interval) -> _Reaction:
     """Return the wait that ends with a time without a leader. The first one of a fault begins with that fault."""
-    has_elected = any(fault.start_ns < term.start_ns <= vacancy.start_ns for term in observed.terms)
-    return _Reaction(fault, vacancy if has_elected else vacancy._replace(start_ns=fault.start_ns))
+    elected_ns = max(term.start_ns for term in observed.terms if term.start_ns <= vacancy.start_ns)
+    new_faults = [fault for fault in active_faults if fault.start_ns >= elected_ns]
+    if not new_faults:
+        return _Reaction(active_faults[-1], vacancy)
+    latest_ns = _latest_start_ns(active_faults, elected_ns, vacancy.start_ns)
+    return _Reaction(new_faults[0], vacancy._replace(start_ns=new_faults[0].start_ns), latest_ns)
+
+
+def _latest_start_ns(suspects: list[FaultPeriod], elected_ns: int, ended_ns: int) -> int:
+    """Return the latest time at which one of these faults can have begun to end a term."""
+    if suspects[0].start_ns < elected_ns:  # The leader was elected despite it, so it may have struck at any time.
+        return ended_ns
+    return suspects[-1].start_ns
 
 
 def _times_without_leader(observed: Observed) -> Iterator[Interval]:
@@ -202,9 +225,9 @@ def _leader_detections(observed: Observed) -> Iterator[_Reaction]:
         alarms = elections + [_Alarm(event.time, event.node) for event in suspicions if event.of == term.node]
         for fault in faults:
             alarm_ns = _first_alarm_ns(observed, alarms, term.node, fault)
-            if failover is not None and failover.fault is fault:
+            if failover is not None and failover.fault == fault:
                 if alarm_ns <= failover.interval.end_ns:
-                    yield _Reaction(fault, Interval(fault.start_ns, alarm_ns))
+                    yield failover._replace(interval=Interval(fault.start_ns, alarm_ns))
                 elif observed.may_be_longer([failover.interval]):
                     yield failover
                 break  # Later faults hit a leader that had already failed.
@@ -230,7 +253,7 @@ def _first_alarm_ns(observed: Observed, alarms: list[_Alarm], leader: str, fault
     """
     for earlier in observed.phases.faults:
         if earlier.start_ns < fault.start_ns < earlier.end_ns:
-            separated = _separated_from(leader, earlier.row)
+            separated = separated_from(leader, earlier.row)
             alarms = [alarm for alarm in alarms if alarm.node not in separated or alarm.time_ns >= earlier.end_ns]
     return min((alarm.time_ns for alarm in alarms if alarm.time_ns > fault.start_ns), default=END_OF_TIME)
 
@@ -240,18 +263,21 @@ def _faults_by_term(observed: Observed) -> Iterator[tuple[LeaderTerm, list[Fault
     faults_with_terms = [(fault, leader_at(observed.terms, fault.start_ns)) for fault in observed.phases.faults]
     for term in observed.terms:
         during_term = [fault for fault, current_term in faults_with_terms if current_term is term]
-        hitting_faults = [fault for fault in during_term if _hits_leader(fault.row, term, observed.recording)]
+        hitting_faults = [fault for fault in during_term if _hits_leader(fault, term, observed.recording)]
         if hitting_faults:
             yield term, hitting_faults
 
 
-def _hits_leader(row: FaultRow, term: LeaderTerm, recording: Recording) -> bool:
+def _hits_leader(fault: FaultPeriod, term: LeaderTerm, recording: Recording) -> bool:
     """Return whether a fault targets the leader of a term, or leaves it without a majority."""
+    row = fault.row
     if isinstance(row.fault, Operator) and _is_promotion(row, term, recording):
         return False
-    if not row.partitioned_links and not row.groups:
+    if any(cut_off.fault == fault for cut_off in cut_offs_of(recording, term.node)):
+        return True
+    if not is_partition(row):
         return term.node in row.targets
-    reachable = set(recording.info.nodes) - _separated_from(term.node, row)
+    reachable = set(recording.info.nodes) - separated_from(term.node, row)
     return not quorum_at(recording, row.time).is_met_by(reachable)
 
 
@@ -265,23 +291,16 @@ def _is_promotion(command: FaultRow, term: LeaderTerm, recording: Recording) -> 
     return next_term is not None and next_term.node == term.node
 
 
-def _separated_from(leader: str, row: FaultRow) -> set[str]:
-    """Return the nodes that a partition separates from the leader; none for any other fault."""
-    if row.partitioned_links:  # A link that is blocked in either direction is useless.
-        leader_links = [link for link in row.partitioned_links if leader in link]
-        return set().union(*leader_links) - {leader}
-    other_groups = [group for group in row.groups if leader not in group]
-    return set().union(*other_groups)
-
-
 def _failover_after(observed: Observed, term: LeaderTerm, faults: list[FaultPeriod]) -> _Reaction | None:
     """Return the fault that ended a term, with the time until the next leader; None if none of these did."""
     later_terms = [other for other in observed.terms if other.start_ns > faults[0].start_ns]
     later_terms_ns = [other.start_ns for other in later_terms if not other.is_empty]
     # A leader that is cut off may not notice that it was replaced. For us, its term ends when the next one starts.
     ended_ns = min([term.end_ns, *later_terms_ns])
-    if (later_terms_ns or term.is_over) and (cause := _fault_that_ended_term(observed, faults, ended_ns)):
-        return _Reaction(cause, observed.interval(cause.start_ns, min(later_terms_ns, default=None)))
+    if (later_terms_ns or term.is_over) and (suspects := _faults_that_can_have_ended(observed, term, faults, ended_ns)):
+        first = next(fault for fault in suspects if fault.start_ns >= term.start_ns)
+        wait = observed.interval(first.start_ns, min(later_terms_ns, default=None))
+        return _Reaction(first, wait, _latest_start_ns(suspects, term.start_ns, ended_ns))
     # The leader survived all faults. But if it needed chaosctl's repair for that, a failover was due until then.
     fault = next(filter(_silences_until_repair, faults), None)
     return None if fault is None else _Reaction(fault, Interval(fault.start_ns, fault.end_ns))
@@ -291,28 +310,28 @@ def _silences_until_repair(fault: FaultPeriod) -> bool:
     return fault.is_cut_short and fault.row.silences_node
 
 
-def _fault_that_ended_term(observed: Observed, faults: list[FaultPeriod], ended_ns: int) -> FaultPeriod | None:
-    """Return which of the faults that hit a leader explains the end of its term, if any.
+def _faults_that_can_have_ended(
+    observed: Observed, term: LeaderTerm, hitting_faults: list[FaultPeriod], ended_ns: int
+) -> list[FaultPeriod]:
+    """Return the faults that may explain the end of a term, in order; none unless one of them has hit its leader.
 
-    The recording does not say why a term ended, so we take the most likely cause, in this order:
-
-    1. The earliest fault that silenced the leader and was still active.
-    2. The latest fault, even if it ended up to one client timeout ago, because an election that it set off takes time.
-       It does not count if another fault has started since its end.
-    3. The latest fault that was still active, such as a long delay of messages.
+    That is the fault that had cut the leader off. Without one, it is each fault that was active, or had ended up to one
+    client timeout ago, because an election that it set off takes time.
     """
-    started_faults = [fault for fault in faults if fault.start_ns <= ended_ns]
-    active_faults = [fault for fault in started_faults if ended_ns <= fault.end_ns]
-    for fault in active_faults:
-        if fault.row.silences_node:
-            return fault
+    for cut_off in cut_offs_of(observed.recording, term.node):
+        if cut_off.fault in hitting_faults and cut_off.fault.start_ns <= ended_ns <= cut_off.end_ns:
+            return [cut_off.fault]
+    # A crash may have no duration. And without quorums, a node may have won its election while it was cut off.
+    for fault in hitting_faults:
+        if fault.row.silences_node and fault.start_ns <= ended_ns <= fault.end_ns:
+            return [fault]
 
-    latest_fault = started_faults[-1]
-    is_recent = ended_ns <= latest_fault.end_ns + observed.recording.info.timeout * NS_PER_S
-    is_superseded = any(latest_fault.end_ns < other.start_ns <= ended_ns for other in observed.phases.faults)
-    if is_recent and not is_superseded:
-        return latest_fault
-    return active_faults[-1] if active_faults else None
+    recent_ns = ended_ns - observed.recording.info.timeout * NS_PER_S
+    recent = [fault for fault in observed.phases.faults if fault.start_ns <= ended_ns and recent_ns <= fault.end_ns]
+    if not any(fault in hitting_faults for fault in recent):
+        return []
+    # A command to another node is how an operator ends a failover, and not what began it.
+    return [fault for fault in recent if fault in hitting_faults or not isinstance(fault.row.fault, Operator)]
 
 
 def _longest_reaction(
@@ -323,28 +342,38 @@ def _longest_reaction(
         return []
     from_earliest, from_latest = zip(*(_from_onset(observed, reaction) for reaction in reactions), strict=True)
     value = _longest_of(observed, from_earliest)
-    at_least_s = _proven_s(from_latest, delays_ns)
-    if command_s := _proven_s(from_earliest, delays_ns) - at_least_s:
+    if command_s := _proven_s(from_earliest, delays_ns) - _proven_s(from_latest, delays_ns):
         value.extra[COMMAND_TIME] = command_s
-    if from_earliest != from_latest or any(delays_ns.values()):
+    from_last_suspect = tuple(map(_from_last_suspect, from_latest))
+    at_least_s = _proven_s(from_last_suspect, delays_ns)
+    if cause_s := _proven_s(from_latest, delays_ns) - at_least_s:
+        value.extra[UNCERTAIN_CAUSE] = cause_s
+    if cause_s or from_earliest != from_latest or any(delays_ns.values()):
         value.extra["bounds"] = [at_least_s, value.value]
     return [value]
 
 
 def _from_onset(observed: Observed, reaction: _Reaction) -> tuple[_Reaction, _Reaction]:
     """Return a reaction as timed from the earliest, and from the latest moment at which its fault took effect."""
-    fault, interval = reaction
+    fault, interval = reaction.fault, reaction.interval
     if interval.start_ns != fault.start_ns:
         return reaction, reaction
     earliest_ns, latest_ns = onset_of(fault, observed, interval.end_ns)
     if interval.is_open:  # Its length is reported as a lower bound.
-        earliest_ns = latest_ns
-    earliest = _Reaction(fault, interval._replace(start_ns=earliest_ns))
-    return earliest, _Reaction(fault, interval._replace(start_ns=latest_ns))
+        earliest_ns = latest_ns = max(latest_ns, reaction.latest_start_ns)
+    earliest = reaction._replace(interval=interval._replace(start_ns=earliest_ns))
+    return earliest, reaction._replace(interval=interval._replace(start_ns=latest_ns))
+
+
+def _from_last_suspect(reaction: _Reaction) -> _Reaction:
+    """Return a reaction as timed from the last fault that may be its cause."""
+    interval = reaction.interval
+    start_ns = min(max(interval.start_ns, reaction.latest_start_ns), interval.end_ns)
+    return reaction._replace(interval=interval._replace(start_ns=start_ns))
 
 
 def _proven_s(reactions: Sequence[_Reaction], delays_ns: Mapping[int, int]) -> float:
-    proven_ns = [wait.end_ns - delays_ns.get(wait.end_ns, 0) - wait.start_ns for _, wait in reactions]
+    proven_ns = [wait.end_ns - delays_ns.get(wait.end_ns, 0) - wait.start_ns for _, wait, _ in reactions]
     return max(0, *proven_ns) / NS_PER_S
 
 
@@ -353,7 +382,7 @@ def _longest_of(observed: Observed, reactions: Sequence[_Reaction]) -> MeasuredV
     intervals = [reaction.interval for reaction in reactions]
     cut_off = observed.phases.cut_off_by_repair([interval.span for interval in intervals])
     entries = []
-    for fault, interval in reactions:
+    for fault, interval, _ in reactions:
         entry = {"fault": fault.row.name, "occurrence": fault.row.occurrence, "seconds": interval.seconds}
         if interval.is_open or interval.span in cut_off:
             entry["at_least"] = True

@@ -39,6 +39,9 @@ PHASES: tuple[PhaseName, ...] = (ALL, BEFORE, FAULTS, AFTER)
 
 FIRST_REVISION = 1
 
+UNCERTAIN_CAUSE = "cause_s"
+"""The key of `extra` for how much wider the bounds of a time are, because any of several faults may have begun it."""
+
 COMMAND_TIME = "command_s"
 """The key in `extra` that says by how much the commands of a fault have widened the bounds of a time."""
 

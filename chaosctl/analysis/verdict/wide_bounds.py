@@ -4,7 +4,7 @@ The upper bound of an outage is a gap between successes (`metrics/gaps.py`). Fou
 cures only the last two: slow responses, a pause of the load, a rare kind of operation, and too few requests. If no
 rate that the system can carry would do, there is no advice: another limit would answer another question.
 
-The polls for the leader and the commands of a fault widen bounds too, whatever the load is.
+The polls for the leader, the commands of a fault and overlapping faults widen bounds too, whatever the load is.
 """
 
 from collections.abc import Sequence
@@ -15,7 +15,7 @@ from chaosctl.analysis.findings.overload import LOAD_SHARE, has_contention, unlo
 from chaosctl.analysis.findings.result import Advice
 from chaosctl.analysis.metrics.demand import Demand, demand_of
 from chaosctl.analysis.metrics.downtime import recoveries_of
-from chaosctl.analysis.metrics.metric import COMMAND_TIME
+from chaosctl.analysis.metrics.metric import COMMAND_TIME, UNCERTAIN_CAUSE
 from chaosctl.analysis.metrics.outage_estimate import OutageEstimate, widest_gap
 from chaosctl.analysis.metrics.outages import outages_of, write_gaps_of
 from chaosctl.analysis.metrics.streaks import pause_within
@@ -51,6 +51,9 @@ def explain_wide_bounds(threshold: Threshold, measured: MeasuredValue, recording
     if measured.extra.get(COMMAND_TIME, 0) > (high_s - low_s) / 2:  # It makes up most of the doubt.
         why = f"A fault's command may have taken effect at any moment while it ran, so {lasted}."
         return WideBounds(why, Advice("Use a command that acts at once, and returns when it has."))
+    if measured.extra.get(UNCERTAIN_CAUSE, 0) > measured.extra.get("precision_s", 0):
+        why = f"Any of several faults may have ended the leader's term, so {lasted}."
+        return WideBounds(why, Advice("Inject these faults one at a time."))
     if "precision_s" in measured.extra:
         least, most = (duration_words(seconds, digits=3) for seconds in (low_s, high_s))
         why = f"chaosctl polls for the leader, so it knows only that this took {least} to {most}."

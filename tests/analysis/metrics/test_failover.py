@@ -4,6 +4,8 @@ A failover lasts from the fault that stops a leader until the next leader is ele
 the run, the time is a lower bound. n1 leads from the start. Times are in ms, and metrics in seconds.
 """
 
+from random import Random
+
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
@@ -92,9 +94,72 @@ def test_a_fault_explains_an_election_for_one_timeout_after_its_end(elected_ms, 
     assert run.fault(1000, 2000, "pause", targets=["n1"]).value("failover-time") == seconds
 
 
-def test_a_fault_that_has_ended_explains_no_election_after_the_next_fault():
+def test_a_later_fault_does_not_hide_the_failover_after_one_that_has_just_ended():
     run = with_leaders(Election(2500, "n2", term=2)).fault(1000, 2000, "pause", targets=["n1"])
-    assert run.fault(2100, 3000, "loss").metric("failover-time") is None
+    assert claim(run.fault(2100, 3000, "loss"), "failover-time") == Between(0.4, 1.5)
+
+
+def add_harmless_faults(run: RunBuilder, random: Random) -> RunBuilder:
+    """Add faults that leave n1 a quorum of five nodes, even without n2. n5 is the only node that they silence."""
+    for _ in range(random.randint(1, 4)):
+        start_ms = random.randint(100, 6000)
+        end_ms = start_ms + random.randint(1, 1900)
+        kind = random.choice(["clock", "delay", "loss", "pause", "crash"])
+        target = "n5" if kind in ("pause", "crash") else random.choice(["n1", "n2", "n4"])
+        run.fault(start_ms, end_ms, kind, targets=[target])
+    return run
+
+
+@pytest.mark.parametrize("how", ["crash", "pause", "partition", "followers"])
+def test_no_harmless_fault_moves_the_failover_of_a_leader_that_was_cut_off(how):
+    for seed in range(20):
+        random = Random(seed)
+        cut_ms = random.randint(2000, 4000)
+        noticed_ms = cut_ms + random.randint(1, 500)
+        elected_ms = noticed_ms + random.randint(1, 2000)
+        run = RunBuilder(5).event(0, "n1", "became_leader", term=1)
+        if how == "partition":
+            run.fault(cut_ms, elected_ms, how, groups=[["n1"], ["n2", "n3", "n4", "n5"]])
+        elif how == "followers":
+            run.fault(1000, elected_ms, "crash", targets=["n2"]).fault(
+                cut_ms, elected_ms, "pause", targets=["n3", "n4"]
+            )
+        else:
+            run.fault(cut_ms, elected_ms, how, targets=["n1"])
+        run.event(noticed_ms, "n1", "stepped_down", term=1).event(noticed_ms, "n3", "became_candidate")
+        add_harmless_faults(run.event(elected_ms, "n3", "became_leader", term=2), random)
+        assert claim(run, "failover-time") == (elected_ms - cut_ms) / 1000, seed
+
+
+@pytest.mark.parametrize("target", ["n1", "n2"])
+def test_the_bounds_hold_the_failover_if_any_of_several_faults_may_have_begun_it(target):
+    for seed in range(20):
+        random = Random(seed)
+        cause_ms = random.randint(2000, 4000)
+        noticed_ms = cause_ms + random.randint(1, 500)
+        run = RunBuilder(5).event(0, "n1", "became_leader", term=1).fault(cause_ms, 7000, "delay", targets=[target])
+        run.event(noticed_ms, "n1", "stepped_down", term=1).event(5000, "n3", "became_leader", term=2)
+        measured = add_harmless_faults(run, random).metric("failover-time")
+        low_s, high_s = measured.bounds or (measured.value, measured.value)
+        assert low_s <= (5000 - cause_ms) / 1000 <= high_s == measured.value, seed
+
+
+@pytest.mark.thorough
+def test_a_failover_begins_with_the_crash_that_takes_the_quorum(simulate):
+    """Whichever node leads at 2 s, it has lost its quorum or crashed then, and not when the clocks were set."""
+    text = """
+        duration = "4s"
+        seed = 7
+        system.pattern = "raft"
+        workload.rate = 5
+        faults = [
+          { kind = "crash", target = "n1", at = "1s", duration = "2s" },
+          { kind = "crash", target = "n2", at = "2s", duration = "1s" },
+          %s
+        ]
+    """
+    clock = '{ kind = "clock", target = "n3", offset = "2s", at = "1.8s", duration = "1s" }'
+    assert simulate(text % clock).metric("failover-time") == simulate(text % "").metric("failover-time") > 1
 
 
 def test_a_fault_that_the_leader_survives_can_be_detected():
@@ -192,16 +257,13 @@ def test_only_the_failover_that_the_repair_cut_off_is_listed_as_a_lower_bound():
     [
         pytest.param([(1000, 6000, "pause"), (2000, 6000, "crash")], ("pause", 4), id="the first that silences"),
         pytest.param([(1000, 5000, "pause"), (2000, 6000, "delay")], ("pause", 4), id="which ends just then"),
-        pytest.param([(1000, 4999, "pause"), (2000, 6000, "delay")], ("delay", 3), id="or else the latest"),
-        pytest.param([(1000, 6000, "delay"), (4000, 4500, "pause")], ("pause", 1), id="even if it has just ended"),
-        pytest.param(
-            [(500, 6000, "delay"), (600, 6000, "delay"), (1000, 6000, "loss"), (2000, 3000, "pause")],
-            ("loss", 4),
-            id="or else the latest active one",
-        ),
+        pytest.param([(1000, 3000, "pause"), (2000, 6000, "crash")], ("pause", 4), id="or which another relieves"),
+        pytest.param([(1000, 2000, "pause"), (2001, 6000, "crash")], ("crash", 2.999), id="but not after a break"),
+        pytest.param([(1000, 6000, "delay"), (4000, 4500, "pause")], ("delay", 4), id="or else the first suspect"),
+        pytest.param([(1000, 3000, "delay"), (2000, 4999, "pause")], ("pause", 3), id="that has not ended long ago"),
     ],
 )
-def test_a_failover_is_charged_to_its_most_likely_cause(faults, cause):
+def test_a_failover_is_charged_to_the_fault_that_began_it(faults, cause):
     run = with_leaders(Election(5000, "n2", term=2), Election(7000, "n3", term=3))
     for start_ms, end_ms, kind in faults:
         run.fault(start_ms, end_ms, kind, targets=["n1"])

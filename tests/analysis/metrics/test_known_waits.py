@@ -42,12 +42,12 @@ def draw_failovers(random: Random) -> list[Failover]:
 
 
 def isolation_of(node: str) -> list[list[str]]:
-    return [[node], [other for other in (*NODES, "n4", "n5") if other != node]]
+    return [[node], [other for other in (*NODES, "n4", "n5", "n6", "n7") if other != node]]
 
 
 def run_with_failovers(failovers: list[Failover], random: Random, poll_ms: int = 0) -> RunBuilder:
     """Return a run in which n1, n2, n3 and n4 lead in turn, among faults and events that have nothing to do with it."""
-    run = RunBuilder(5).event(-50, "n1", "became_leader", term=1)
+    run = RunBuilder(7).event(-50, "n1", "became_leader", term=1)  # Enough for a quorum without n1, n2 and n5.
     if random.random() < 0.5:  # An isolated follower starts elections all the time.
         run.fault(100, REPAIR_MS, "partition", groups=isolation_of("n5"))
         for at_ms in range(250, REPAIR_MS, 290):

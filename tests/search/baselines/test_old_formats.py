@@ -6,6 +6,7 @@ are not called NAME.baseline.json, so that neither `make baselines` nor `--save-
 
 import codecs
 import json
+import re
 import shutil
 from hashlib import sha256
 from pathlib import Path
@@ -97,7 +98,7 @@ def test_a_redefined_metric_is_named_in_each_export_and_never_worse():
     exports += [chaosctl(f"report {option}").stdout for option in ("--json", "--markdown")]
     exports += [Path(file).read_text("utf-8") for file in ("junit.xml", "results/simulated/latest/report.html")]
     for text in exports:
-        assert "leaving out failover-time" in unwrapped(text)
+        assert re.search(r"leaving out [^.]*failover-time", unwrapped(text))
 
 
 @pytest.mark.conformance
