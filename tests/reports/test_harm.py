@@ -93,16 +93,18 @@ def test_a_fault_is_not_blamed_for_a_write_that_another_may_have_lost(judged):
     assert not re.search(", so (at least )?2 ", screen_of(run).answer)
 
 
-@pytest.mark.parametrize(("written_ms", "is_lost"), [(FINAL_MS - 100, False), (5000, True)])
-def test_a_replica_that_lags_has_lost_nothing_unless_it_stays_behind(judged, written_ms, is_lost):
+@pytest.mark.parametrize(("written_ms", "is_behind"), [(FINAL_MS - 100, False), (5000, True)])
+def test_a_replica_that_lags_fails_only_if_it_stays_behind(judged, written_ms, is_behind):
     run = judged(history(service(), f"100 n1 w1; {written_ms} n1 w2; end n1 r2; end n2 r1"))
-    assert ("lost-writes" in dict(suspects_by_anomaly(run))) == is_lost
+    kinds = dict(suspects_by_anomaly(run))
+    assert ("unreplicated-writes" in kinds) == is_behind
+    assert "lost-writes" not in kinds
 
 
 @pytest.mark.rows(quick=6)
 @pytest.mark.parametrize("workload", ["key-value", "g-set", "g-counter"])
-@pytest.mark.parametrize(("leaders", "is_lost"), [(["n1"], False), (["n2"], True), (["n1", "n2"], True), ([], True)])
-def test_a_write_that_the_only_leader_has_is_missing_on_a_replica_and_not_lost(judged, workload, leaders, is_lost):
+@pytest.mark.parametrize(("leaders", "is_lost"), [(["n1"], False), (["n2"], True), (["n1", "n2"], False), ([], False)])
+def test_a_write_that_one_node_has_is_lost_only_if_the_only_leader_lacks_it(judged, workload, leaders, is_lost):
     builder = service(workload, leader_event="became_leader")
     for term, node in enumerate(leaders, 1):
         builder.event(term, node, "became_leader", term=term)
@@ -116,8 +118,7 @@ def test_a_write_that_the_only_leader_has_is_missing_on_a_replica_and_not_lost(j
     run = judged(builder, {"key-value": "linearizable", "g-set": "set-full", "g-counter": "counter-bounds"}[workload])
     damage = found_anomalies(run)[0].damage
     assert (run.verdict.verdict, damage.amount) == ("fail", 1)
-    if leaders:  # Without any, the screen says that only n1 has kept the write.
-        assert (damage.effect == "lost") == is_lost
+    assert (damage.effect == "lost") == is_lost
     assert run.metrics.find("lost-writes").value == int(is_lost)
 
 

@@ -248,8 +248,9 @@ def cited_calls(finding: CheckResult, recording: Recording) -> list[Call]:
 def _miss_among(calls: list[Call], finding: CheckResult, recording: Recording, seen_ns: int) -> Miss | None:
     """Return the first miss of one of these writes, unless it went missing only after the finding was seen."""
     main_misses = sorted(_misses_of(finding, recording), key=lambda miss: miss.read.ended_ns)
+    indexes = {call.invoked.index for call in calls}  # The misses of records have copies of the calls.
     for miss in [*main_misses, *losses_of(recording)]:
-        if miss.write in calls and (not miss.candidates or miss.candidates[0].start_ns <= seen_ns):
+        if miss.write.invoked.index in indexes and (not miss.candidates or miss.candidates[0].start_ns <= seen_ns):
             return miss
     return None
 

@@ -5,6 +5,7 @@ after a fault proves nothing about that fault, because a rare race may only have
 for a plan (`search/repeats/step_control.py`), and reports must word it as no more than that.
 """
 
+from collections.abc import Iterable
 from typing import NamedTuple
 
 from chaosctl.analysis.facts.data.deletes import may_read_stale
@@ -54,6 +55,28 @@ def onset_of(finding: CheckResult, recording: Recording) -> Onset:
     else:
         faults = _faults_before(shown_ns, case, recording)
     return Onset(shown_ns, faults, is_conflict_without_fault=is_without_fault)
+
+
+def earlier_miss(finding: CheckResult, failed: Iterable[CheckResult], recording: Recording) -> CheckResult | None:
+    """Return a stale read before any fault, if this finding is about missing writes that no fault is concurrent with.
+
+    The run then has a flaw that needs no fault and makes reads miss writes, so a report begins with that.
+    """
+    if not recording.info.has_real_programs or not finding.tells_loss:
+        return None
+    onset = onset_of(finding, recording)
+    if onset.needs_no_fault or onset.last_restart or cited_case(finding, recording).concurrent:
+        return None
+    stale = (other for other in failed if any("stale-reads" in damage.counted_as for damage in other.damage))
+    return next((other for other in stale if onset_of(other, recording).needs_no_fault), None)
+
+
+def is_exit_after_recovery(finding: CheckResult, recording: Recording) -> bool:
+    """Return whether a node exited although it had served a request since the last fault ended."""
+    if not finding.has_exits or recording.info.setup.waits_for_recovery:  # A plan has a control run instead.
+        return False
+    case = cited_case(finding, recording)
+    return bool(case.suspects) and not case.concurrent
 
 
 def step_control_of(run: StoredRun) -> ControlRun | None:

@@ -22,7 +22,8 @@ from chaosctl.analysis.facts.consensus.leadership import deposing_occurrences
 from chaosctl.analysis.facts.run.fault_impact import dropped_by, ineffective_occurrences
 from chaosctl.analysis.facts.run.phases import FaultPeriod, Phases
 from chaosctl.analysis.findings.blame import blame_of, cited_calls, cited_case, fault_behind_command
-from chaosctl.analysis.findings.onset import onset_of
+from chaosctl.analysis.findings.gravity import by_gravity
+from chaosctl.analysis.findings.onset import earlier_miss, is_exit_after_recovery, onset_of
 from chaosctl.analysis.findings.result import CheckResult
 from chaosctl.faults.row import FaultRow
 from chaosctl.recording.files.stored_run import StoredRun
@@ -73,7 +74,8 @@ class RankedFault(NamedTuple):
 def suspects_of_check(run: StoredRun, name: str) -> list[RankedFault]:
     """Return the proven causes of a failed check, or else its suspects, the most suspicious first.
 
-    Beside a first suspect with a lasting effect, we leave out those against which only their time speaks.
+    Beside a first suspect with a lasting effect, we leave out those against which only their time speaks. If the
+    recording speaks against all faults of a real program, only crashes and faults with a lasting effect remain.
     """
     assert run.verdict is not None, "a check has failed"
     recording, finding = run.recording, run.verdict.checks[name]
@@ -90,6 +92,8 @@ def suspects_of_check(run: StoredRun, name: str) -> list[RankedFault]:
             causes.append(occasion)
         return sorted(_ranked(causes, finding, recording), key=_order_of_cause, reverse=True)
     suspects = _ranked([fault for fault in blame.suspects if fault.start_ns <= seen_ns], finding, recording)
+    if _is_apart_from_faults(finding, run.verdict.checks, recording):
+        return list(filter(_may_show_late, suspects))
     if suspects and suspects[0].suspicion.has_lasting_effect:
         return [each for each in suspects if not each.suspicion.is_circumstantial]
     return suspects
@@ -99,6 +103,16 @@ def suspects_of_evidence(finding: CheckResult, recording: Recording) -> list[Ran
     """Return the faults that some evidence cites or is concurrent with, such as a request that missed a threshold."""
     ranked = _ranked(Phases.of(recording).faults, finding, recording)
     return [each for each in ranked if each.suspicion.is_cited or each.suspicion.is_concurrent]
+
+
+def _is_apart_from_faults(finding: CheckResult, checks: dict[str, CheckResult], recording: Recording) -> bool:
+    if recording.info.has_real_programs and is_exit_after_recovery(finding, recording):
+        return True
+    return earlier_miss(finding, by_gravity(checks).values(), recording) is not None
+
+
+def _may_show_late(suspect: RankedFault) -> bool:
+    return suspect.fault.row.is_crash_start or suspect.suspicion.has_lasting_effect
 
 
 def _ranked(faults: Iterable[FaultPeriod], finding: CheckResult, recording: Recording) -> list[RankedFault]:

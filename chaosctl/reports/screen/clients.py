@@ -10,6 +10,7 @@ It tells both, because neither implies the other: requests can wait out an outag
 
 from chaosctl.analysis.facts.requests.drains import drains_of
 from chaosctl.analysis.facts.run.phases import BEFORE, FAULTS, Phases
+from chaosctl.analysis.facts.run.stages import is_release
 from chaosctl.analysis.facts.run.steps import recorded_steps
 from chaosctl.analysis.findings.shown_outages import (
     ListedOutage,
@@ -146,7 +147,8 @@ def _latency_clause(run: StoredRun) -> str:
     before, during = (overall_value(run, "latency-p95", phase) for phase in (BEFORE, FAULTS))
     if before and during and (during.value or 0) >= LATENCY_RISE * (before.value or 0) > 0:
         low, high = (measured_text(run, "latency-p95", each) for each in (before, during))
-        return f"latency-p95 rose from {low} to {high} during the faults"
+        period = "release" if is_release(run.recording) else "faults"
+        return f"latency-p95 rose from {low} to {high} during the {period}"
     return ""
 
 

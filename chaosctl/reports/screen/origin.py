@@ -9,20 +9,22 @@
 does not may have missed a rare race, so we give its size, and never say that the fault is the cause.
 """
 
+import re
+
 from chaosctl.analysis.facts.run.phases import FaultPeriod
-from chaosctl.analysis.facts.run.stages import stage_at
+from chaosctl.analysis.facts.run.stages import is_release, stage_at
 from chaosctl.analysis.facts.run.steps import recorded_steps
 from chaosctl.analysis.findings.blame import describe_fault
 from chaosctl.analysis.findings.losses import active_faults
-from chaosctl.analysis.findings.onset import Onset, onset_of, step_control_of
+from chaosctl.analysis.findings.onset import Onset, earlier_miss, is_exit_after_recovery, onset_of, step_control_of
 from chaosctl.faults.node_faults import Crash, Pause
 from chaosctl.faults.row import FaultRow
 from chaosctl.faults.wording import name_nodes
 from chaosctl.node.file_points import describe_point
-from chaosctl.recording.event_types.runner import StageBegan, StepJudged
+from chaosctl.recording.event_types.runner import StepJudged
 from chaosctl.recording.events import events_of
 from chaosctl.recording.files.stored_run import StoredRun
-from chaosctl.recording.files.verdict_document import ControlRun, Verdict
+from chaosctl.recording.files.verdict_document import CheckResult, ControlRun, Verdict
 from chaosctl.recording.recording import Recording
 from chaosctl.reports.details.anomalies import failed_checks
 
@@ -47,12 +49,21 @@ def origin_clauses(run: StoredRun) -> list[str]:
     first_showed = f"it first showed {_place(run.recording, onset)}"
     control = step_control_of(run)
     if control is None or name not in control.checks:
-        return [first_showed + _reservation(run, onset)]
+        return [_evidence_against_faults(run, finding) or first_showed + _reservation(run, onset)]
     if control.checks[name] is Verdict.FAIL:
         return [f"{NO_FAULT}: {first_showed}, and also in a fresh run without any fault"]
     if set(control.without) != {fault.row.name for fault in onset.faults}:  # `check` has since dated it differently.
         return [first_showed]
     return [first_showed, _control_clause(control, control.checks[name])]
+
+
+def _evidence_against_faults(run: StoredRun, finding: CheckResult) -> str:
+    """Return what to say in place of naming a fault that has only come first, or ""."""
+    if is_exit_after_recovery(finding, run.recording):
+        return "no fault was active then, and it had served requests since the last one"
+    if earlier_miss(finding, failed_checks(run).values(), run.recording):
+        return f"{NO_FAULT} for reads to miss writes: that began before any fault"
+    return ""
 
 
 def _reservation(run: StoredRun, onset: Onset) -> str:
@@ -79,7 +90,7 @@ def _place(recording: Recording, onset: Onset) -> str:
     if onset.shown_ns is None:
         after = f", after {_name_faults(recording, onset.faults)}" if onset.faults else ""
         return f"at the end of the run{after}"
-    if events_of(recording, StageBegan):
+    if is_release(recording):
         return f'in the stage "{stage_at(recording, onset.shown_ns)}"'
     if not onset.faults:
         return "before any fault"
@@ -100,11 +111,11 @@ def _is_after_step(recording: Recording, faults: tuple[FaultPeriod, ...], time_n
 
 
 def _name_faults(recording: Recording, faults: tuple[FaultPeriod, ...]) -> str:
-    """Return "the step crash-n1", or "the faults split and crash", with an action or a crash point that they have."""
+    """Return "the step crash-n1", or "the partition and the crash of n1", with an action or a crash point."""
     steps = [step for step in recorded_steps(recording) if faults[-1] in step.faults]
-    names = list(dict.fromkeys(fault.row.name for fault in faults))
+    names = list(dict.fromkeys(_fault_text(fault.row) for fault in faults))
     if not steps and 1 < len(names) <= MAX_NAMED_FAULTS:
-        return f"the faults {', '.join(names[:-1])} and {names[-1]}"
+        return f"{', '.join(names[:-1])} and {names[-1]}"
 
     step_names = [step.end.fault for step in steps]
     main = next((fault for fault in reversed(faults) if fault.row.name in step_names), faults[-1])
@@ -115,17 +126,17 @@ def _name_faults(recording: Recording, faults: tuple[FaultPeriod, ...]) -> str:
         text = f"the step {next(iter(step_names), main.row.name)}"
         if not is_only_name:
             details.insert(0, description)
-    elif description == main.row.fault.kind:  # The file has given it no name.
-        text = _unnamed_fault_text(main.row)
     elif is_only_name:
-        text = f"the fault {description}"
+        text = _fault_text(main.row)
     else:
         text = description
     return f"{text} ({'; '.join(details)})" if details else text
 
 
-def _unnamed_fault_text(row: FaultRow) -> str:
-    """Return "the power cut of n1", or "the partition"."""
+def _fault_text(row: FaultRow) -> str:
+    """Return "the power cut of n1" or "the partition", as the timeline has them, or the name that the file gives."""
+    if not re.fullmatch(rf"{re.escape(row.fault.kind)}(-\d+)?", row.name):  # `fault_names` makes up such names.
+        return f"the fault {row.name}"
     if isinstance(row.fault, Crash):
         return f"the {row.fault.stop_kind} of {name_nodes(row.targets)}"
     if isinstance(row.fault, Pause):

@@ -25,8 +25,11 @@ from typing import NamedTuple
 from chaosctl.analysis.facts.consensus.leadership import successor_terms, terms_of
 from chaosctl.analysis.facts.requests.request_flow import CLIENT
 from chaosctl.analysis.facts.run.phases import FaultPeriod
+from chaosctl.analysis.facts.run.stages import is_release
+from chaosctl.analysis.findings.gravity import violated_by_ns
+from chaosctl.analysis.findings.onset import earlier_miss
 from chaosctl.analysis.findings.suspects import suspects_of_check
-from chaosctl.faults.node_faults import Crash
+from chaosctl.faults.node_faults import Crash, Operator
 from chaosctl.faults.row import ForeignFault
 from chaosctl.faults.wording import Names
 from chaosctl.recording.event_types.runner import Died
@@ -98,6 +101,8 @@ def steps_of(run: StoredRun) -> list[StepLine]:
     name, check = next(iter(failed_checks(run).items()))
     diagram = diagram_of(run) or Diagram(lifelines=[], steps=[], caption="")
     evidence = _evidence(run.recording, check, diagram)
+    if earlier := earlier_miss(check, failed_checks(run).values(), run.recording):
+        evidence = [*_claim_of(earlier), *evidence]
     findings = _findings(check)
     # A later fault may have done more damage, but not the damage that these steps show.
     seen_ns = max((moment.time_ns for moment in [*evidence, *findings]), default=END_OF_TIME)
@@ -158,6 +163,12 @@ def _evidence(recording: Recording, check: CheckResult, diagram: Diagram) -> lis
         elected = elections.get(time_ns, "") if piece.events else ""
         moments.append(_Moment(time_ns, text, new_leader=elected))
     return moments
+
+
+def _claim_of(check: CheckResult) -> list[_Moment]:
+    """Return the whole violation of another check as one step, or none if it has no time."""
+    time_ns = violated_by_ns(check)
+    return [] if time_ns == END_OF_TIME else [_Moment(time_ns, as_clause(check.claim))]
 
 
 def _timed_pieces(recording: Recording, check: CheckResult, diagram: Diagram) -> list[tuple[int, Evidence]]:
@@ -233,6 +244,8 @@ def _starts_of(recording: Recording, faults: Sequence[FaultPeriod]) -> list[_Mom
 def _fault_text(recording: Recording, fault: FaultPeriod) -> str:
     """Return a clause such as `n2 (voter) crashed after sending "vote"`, with the roles for which there is room."""
     row = fault.row
+    if isinstance(row.fault, Operator) and is_release(recording):  # No operator takes part in that.
+        return f'the release ran "{row.fault.command}" at {" and ".join(row.targets)}'
     roles = roles_at(recording, row, row.time)
     leaders = leader_role_at(recording, row, row.time)
     target = row.targets[0] if len(row.targets) == 1 else None
@@ -286,10 +299,13 @@ def _failovers(
 
 def _ends_of(recording: Recording, faults: Sequence[FaultPeriod], until_ns: int) -> Iterator[tuple[_Reaction, _Moment]]:
     """Yield the end of each fault, unless it came only because the experiment was over."""
-    occurrences = {fault.row.occurrence for fault in faults if not fault.is_cut_short}
+    kinds = {fault.row.occurrence: fault.row.fault for fault in faults if not fault.is_cut_short}
     for fact in facts_about_faults(recording):
-        if fact.kind == "recovery" and fact.occurrence in occurrences and fact.time_ns <= until_ns:
-            yield _Reaction.END_OF_FAULT, _Moment(fact.time_ns, fact.past_text, -2)
+        if fact.kind == "recovery" and fact.occurrence in kinds and fact.time_ns <= until_ns:
+            kind, text = kinds[fact.occurrence], fact.past_text
+            if isinstance(kind, Operator) and is_release(recording):
+                text = f'"{kind.command}" ended'
+            yield _Reaction.END_OF_FAULT, _Moment(fact.time_ns, text, -2)
 
 
 def _of_event(recording: Recording, note: Note, since_ns: int) -> Iterator[tuple[_Reaction, _Moment]]:

@@ -87,6 +87,23 @@ def test_a_write_that_one_replica_on_a_shared_database_shows_fails_but_is_not_co
 
 
 @pytest.mark.parametrize(
+    ("text", "lost_count"),
+    [("w1 w2 R2 R1@n2", 0), ("w1 w2 w3 R3 R1@n2", 0), ("w1 w2 w3 R2 R1@n2", 1), ("w1 w2 R1 R1@n2", 1)],
+)
+def test_real_programs_may_share_storage_which_lowers_only_the_lower_bound_of_a_loss(text, lost_count):
+    upper_bounds = []
+    for subject_kind in ("pattern", "service"):
+        recording = parse_store_history(text, workload="key-value", subject_kind=subject_kind)
+        for row in recording.operations:
+            row.time += 10 * NS_PER_S * row.final
+        losses = lost_writes(recording)
+        upper_bounds.append(losses.lost_count + losses.perhaps_count)
+        assert judge_check("durability", recording).result == "fail"
+    assert losses.lost_count == lost_count
+    assert upper_bounds[0] == upper_bounds[1]
+
+
+@pytest.mark.parametrize(
     ("text", "verdict"),
     [("w1 w2 r1 R", "pass"), ("w1 w2 R1 R2@n2", "pass"), ("w1 r7 R", "fail")],
 )

@@ -84,18 +84,18 @@ def test_a_wrong_counter_shows_its_value_and_the_acknowledged_sum(judged, delta,
     assert re.findall(r" (-?\d+)", step.text) == [str(total), str(3 * delta)]
 
 
-@pytest.mark.parametrize(("on_n1", "is_gone"), [([1, 2], False), ([1], True), ([], True)])
-def test_writes_that_their_node_still_has_are_told_from_those_that_are_gone(judged, on_n1, is_gone):
+@pytest.mark.parametrize(("on_n1", "gone_count"), [([1, 2], 0), ([1], 1), ([], 2)])
+def test_writes_that_their_node_still_has_are_told_from_those_that_are_gone(judged, on_n1, gone_count):
     builder = RunBuilder(3, workload="g-set", paging="none", **SERVICE)
     for element in (1, 2):
         builder.call(100 * element, 1, f="add", value=element)
     for node, elements in {"n1": on_n1, "n2": [], "n3": []}.items():
         builder.call(60_000, 1, node=node, value=elements, final=True)
 
-    damage = found_anomalies(judged(builder, "durability"))[0].damage
+    damages = [anomaly.damage for anomaly in found_anomalies(judged(builder, "durability"))]
 
-    assert damage.amount == 2
-    assert (damage.effect == "lost") == is_gone
+    assert sum(damage.amount for damage in damages) == 2
+    assert sum(damage.amount for damage in damages if damage.effect == "lost") == gone_count
 
 
 def test_the_row_of_every_built_in_check_says_what_its_failure_means():

@@ -240,3 +240,64 @@ def test_the_answer_tells_apart_the_time_in_which_a_plan_kept_the_only_node_down
     answer = answer_of(store(builder, msgspec.to_builtins(verdict)))
     assert re.search(r"\b3(\.0)? s in which chaosctl", answer)
     assert "clients of" not in answer
+
+
+def service(nodes, workload):
+    return RunBuilder(nodes, workload=workload, subject_kind="service", leader_event=None, pattern="", end_ms=8000)
+
+
+def with_stale_caches():
+    """Return a run in which n2 never drops the first value that it has read, with a harmless pause."""
+    builder = service(2, "key-value").fault(4000, 5000, "pause", targets=["n2"])
+    for at_ms, f, value, node in [(100, "write", 1, "n1"), (200, "write", 2, "n1"), (300, "read", 1, "n2")]:
+        builder.call(at_ms, 5, f=f, value=[0, value], node=node)
+    for node, value in [("n1", 2), ("n2", 1)]:
+        builder.call(20_000, 5, value=[0, value], node=node, final=True)
+    return builder
+
+
+def with_racing_adds(kind):
+    """Return a run whose counter has lost an add of 4 before a fault of this kind."""
+    builder = service(1, "g-counter").fault(4000, 5000, kind, targets=["n1"])
+    builder.call(100, 5, f="add", value=3).call(102, 5, f="add", value=4).call(300, 5, value=3)
+    return builder.call(20_000, 5, value=3, final=True)
+
+
+def test_stale_caches_are_not_told_as_a_loss_after_a_fault(judged):
+    run = judged(with_stale_caches(), "durability", "linearizable")
+    assert NO_FAULT in answer_of(run)
+    assert not re.search("lost|pause|never came back", answer_of(run) + story_of(run))
+
+
+@pytest.mark.parametrize("kind", ["pause", "crash"])
+def test_a_story_begins_with_the_stale_read_before_any_fault_and_keeps_only_a_crash(judged, kind):
+    run = judged(with_racing_adds(kind), "durability", "counter-no-stale-reads")
+    assert NO_FAULT in answer_of(run)
+    assert steps_of(run)[0].when == "0.305 s"
+    assert (kind in story_of(run)) == (kind == "crash")
+
+
+@pytest.mark.parametrize("is_read_between", [True, False])
+def test_faults_without_a_name_are_told_by_their_kind_unless_a_read_clears_them(judged, is_read_between):
+    builder = service(1, "key-value").call(100, 5, f="write", value=[0, 7])
+    builder.fault(1000, 1500, "crash", targets=["n1"])
+    builder.fault(3000, 3500, "crash", name="crash-2", targets=["n1"], keys={"disk": "lose-unsynced"})
+    if is_read_between:
+        builder.call(2000, 5, value=[0, 7])
+    builder.call(4000, 5, value=[0, None]).call(20_000, 5, value=[0, None], final=True)
+    answer = answer_of(judged(builder, "durability"))
+    assert "the power cut of n1" in answer
+    assert ("the crash of n1" in answer) != is_read_between
+
+
+def test_a_read_of_a_record_clears_the_crash_before_it():
+    run = records_run("create 1 id=5; crash; read 1 1; crash; read 1 none; final 1 none")
+    [fault] = onset_of(run.check("durability"), run.recording()).faults
+    assert fault.row.occurrence == run.recording().faults[-1].occurrence
+
+
+@pytest.mark.parametrize("served_ms", [500, 2000])
+def test_an_exit_follows_a_pause_only_if_the_node_has_served_nothing_since(judged, served_ms):
+    builder = service(1, "echo").fault(1000, 1500, "pause", targets=["n1"]).call(served_ms, 5, f="echo", value="a")
+    run = judged(builder.event(3000, "n1", "exited", "runner", status=3, expected=False), "progress")
+    assert ("pause" in answer_of(run) + story_of(run)) == (served_ms < 1000)

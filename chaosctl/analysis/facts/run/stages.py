@@ -8,6 +8,11 @@ from chaosctl.recording.spans import Span
 from chaosctl.support.units import END_OF_TIME
 
 
+def is_release(recording: Recording) -> bool:
+    """Return whether the run has rolled out a release."""
+    return bool(events_of(recording, StageBegan))
+
+
 def stage_at(recording: Recording, time_ns: int) -> Stage:
     """Return the stage of a release at this time. The final reads belong to the last one."""
     begun = [event.stage for event in events_of(recording, StageBegan) if event.time <= time_ns]
@@ -26,16 +31,15 @@ def version_at(recording: Recording, node: str, time_ns: int) -> Version:
 
 def quiet_spans(recording: Recording) -> list[Span]:
     """Return the times without a fault in which an error can only be due to the versions that run."""
-    is_release = bool(events_of(recording, StageBegan))
     faults = sorted(fault_periods(recording, END_OF_TIME), key=lambda fault: fault.start_ns)
     last_ns = min((restart.time for restart in events_of(recording, LastRestart)), default=END_OF_TIME)
     starts_ns = [*(fault.start_ns for fault in faults), last_ns]
-    spans = [(0, starts_ns[0])] if is_release else []
+    spans = [(0, starts_ns[0])] if is_release(recording) else []
 
     quiet_since_ns = 0
     for fault, next_start_ns in zip(faults, starts_ns[1:], strict=True):
         quiet_since_ns = max(quiet_since_ns, fault.release_ns)
-        if is_release or fault.row.is_upgrade:
+        if is_release(recording) or fault.row.is_upgrade:
             if quiet_since_ns < next_start_ns:
                 spans.append((quiet_since_ns, next_start_ns))
         elif not recording.info.setup.waits_for_recovery:

@@ -8,7 +8,8 @@ read shows is not lost, but *unreplicated*, if the final read of another node mi
 With several leaders or none, no copy outranks the others, so the same holds for a write that most nodes still show.
 
 Replicas that share a database all read one copy. If one of them still shows a write, the database may well have it, and
-the others may serve a stale cache. So such a write is not proven to be lost either.
+the others may serve a stale cache. So such a write is not proven to be lost either. That holds for all real programs
+without a leader, because they may share a database or a file that the experiment does not declare.
 """
 
 from collections import defaultdict
@@ -19,8 +20,18 @@ from operator import attrgetter
 from chaosctl.analysis.facts.consensus.leadership import terms_of
 from chaosctl.analysis.facts.data.values import hashable_set
 from chaosctl.analysis.facts.run.phases import Phases
-from chaosctl.analysis.facts.visibility.accesses import Read, Visibility, Write, kept_somewhere, last_final_reads
+from chaosctl.analysis.facts.visibility.accesses import (
+    Read,
+    Visibility,
+    Write,
+    kept_somewhere,
+    last_final_reads,
+    writes_adjacent_to_lost,
+)
 from chaosctl.recording.recording import Recording
+
+ANY_REPLICA = "another replica"
+"""The `holders` of writes that a single node may be the only one to show."""
 
 
 def with_unreplicated(recording: Recording, visibility: Visibility) -> Visibility:
@@ -32,7 +43,7 @@ def with_unreplicated(recording: Recording, visibility: Visibility) -> Visibilit
     leader_finals = [read for read in finals if read.call.node == leader]
     holders = "the leader"
     if leader is None and recording.info.service.shares_database:
-        holders = "another replica"
+        holders = ANY_REPLICA
         kept, shown = _on_any_replica(visibility, finals), set[Write]()  # A cache may show what the database has lost.
     elif leader is None:
         holders = "most nodes"
@@ -42,9 +53,17 @@ def with_unreplicated(recording: Recording, visibility: Visibility) -> Visibilit
     else:
         shown = _returned_by(leader_finals, visibility.lost)
         kept = shown | _never_missed_on(leader, visibility, finals)
+
+    adjacent: set[Write] = set()
+    if leader is None and recording.info.has_real_programs and (kept_anywhere := _on_any_replica(visibility, finals)):
+        if kept_anywhere - kept:
+            holders, kept = ANY_REPLICA, kept | kept_anywhere
+        if visibility.may_hide_losses:  # The doubt lowers only the lower bound of the count, and never the upper one.
+            adjacent = writes_adjacent_to_lost(replace(visibility, lost=visibility.lost - shown))
     return replace(
         visibility,
         lost=visibility.lost - kept,
+        adjacent_to_lost=adjacent,
         unreplicated=kept,
         holders=holders,
         lagging_nodes=_nodes_behind(finals, kept) - {leader},
