@@ -57,7 +57,7 @@ FIGURES = {
     "paxos/promise-unsynced": [
         r"n1>n2 accept 1.n1, value 1 \(delayed\)",
         "n2>n3 promise 1.n3",
-        'n2 crash after.*"promise".* promised',
+        'n2 crash after.*"promise".*"promised"',
         r"n1>n2 accept 1.n1, value 1 \(.*late",
         "n1 sees value 1 chosen",
         "n3 sees value 2 chosen",
