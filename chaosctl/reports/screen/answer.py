@@ -12,6 +12,7 @@ The word "so" follows only a fault without which the failure does not happen (`f
 For a real program, the second sentence says instead where the failure first showed (`origin.py`).
 """
 
+from collections.abc import Sequence
 from enum import Enum, auto
 
 from chaosctl.analysis.checks import DURABILITY, STAYS_READABLE
@@ -28,6 +29,7 @@ from chaosctl.analysis.findings.onset import step_control_of
 from chaosctl.analysis.metrics import measures_damage
 from chaosctl.analysis.verdict.checking import skipped_checks
 from chaosctl.analysis.verdict.missed_thresholds import faults_of_missed_requests
+from chaosctl.experiment.suggestions import join_names
 from chaosctl.faults.fault import Fault
 from chaosctl.faults.node_faults import Crash, Pause
 from chaosctl.faults.wording import name_nodes
@@ -71,7 +73,7 @@ STATELESS_DATA_TYPES = ("echo", "unique-ids")
 """Clients store nothing in them, so only the responses can be wrong."""
 
 MAX_CAUSES = 2
-"""More would not fit in the sentence. The steps show them."""
+"""More would not fit in the sentence, which then has only their names."""
 
 CONSISTENT = "the data stayed consistent"
 NOTHING_WRONG = "no wrong data was seen"
@@ -250,15 +252,33 @@ def _first_failed(run: StoredRun, *, is_about_data: bool) -> str:
 def _with_causes(recording: Recording, blame: Blame, outcome: str) -> str:
     """Tell a single fault before its outcome, or only name the faults if the sentence would not fit on a line."""
     faults = blame.causes
-    if not blame.explains_all or len(faults) > MAX_CAUSES:
+    if not blame.explains_all:
         return outcome
+    if len(faults) > MAX_CAUSES:
+        return _with_fault_names(faults, outcome)
     event = _past_event(recording, faults[0])
     if occasion := fault_behind_command(faults, recording):
         return f"{_past_event(recording, occasion)}, and then {event}, so {outcome}"
     if len(faults) == 1 and len(f"{INDENT}{event}, so {outcome}.") <= COLUMNS:
         return f"{event}, so {outcome}"
+    return _with_named_causes(recording, faults, outcome)
+
+
+def _with_named_causes(recording: Recording, faults: Sequence[FaultPeriod], outcome: str) -> str:
+    """Name one or two faults by their kinds, or by their targets if their kind is the same."""
     nouns = [_noun_of(fault.row.fault) for fault in faults]
-    return f"because of {' and '.join(nouns)}, {outcome}" if len(set(nouns)) == len(nouns) else outcome
+    if len(set(nouns)) == len(nouns):
+        return f"because of {' and '.join(nouns)}, {outcome}"
+    both = " and ".join(_past_event(recording, fault) for fault in faults)
+    if faults[0].row.targets != faults[1].row.targets and len(f"{INDENT}{both}") <= COLUMNS:
+        return f"{both}, so {outcome}"
+    return _with_fault_names(faults, outcome)
+
+
+def _with_fault_names(faults: Sequence[FaultPeriod], outcome: str) -> str:
+    names = list(dict.fromkeys(f'"{fault.row.name}"' for fault in faults))  # A fault may repeat.
+    noun = "fault" if len(names) == 1 else "faults"
+    return f"because of the {noun} {join_names(names)}, {outcome}"
 
 
 def _past_event(recording: Recording, fault: FaultPeriod) -> str:

@@ -130,3 +130,14 @@ def test_run_saves_its_control_runs_and_an_edit_of_them_is_noticed(tmp_path):
     (folder / "controls.json").write_text(json.dumps([]))
     with pytest.raises(BadInput, match=r"controls\.json"):
         read_run(folder)
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(("nodes", "named"), [(3, ["n1", "n2"]), (5, ["first", "second", "third"])])
+def test_the_answer_names_each_crash_that_a_missed_limit_needs(proven, nodes, named):
+    names = ["first", "second", "third"][: nodes // 2 + 1]
+    crash = {"kind": "crash", "at": "1s", "duration": "2s"}
+    crashes = [crash | {"name": name, "target": f"n{number}"} for number, name in enumerate(names, 1)]
+    limit = 'expect.thresholds=["downtime < 1.5s"]'
+    run = proven("raft/crash", with_faults(*crashes), limit, f"system.nodes={nodes}", "duration=4s", "workload.rate=20")
+    assert all(name in screen_of(run).answer for name in named)
