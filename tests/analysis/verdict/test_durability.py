@@ -262,3 +262,17 @@ def test_no_run_passes_with_a_lost_write(system, workload):
         result = simulate(system, f'{{ kind = {kind}, target = "n1", {when} }}', workload)
         lost = result.metrics.find("lost-writes")
         assert result.verdict == "fail" or not (lost and lost.value), kind
+
+
+@pytest.mark.thorough
+def test_the_story_of_a_conflict_tells_only_the_write_that_it_explains():
+    Path("skew.toml").write_text("""
+        duration = "3s"
+        seed = 7
+        system = { pattern = "eventual", options = { timestamps = "wall", gossip_interval = "200ms" } }
+        workload.rate = 30
+        faults = [{ kind = "clock", target = "n2", offset = "-30s", at = "1s", duration = "1s" }]
+    """)
+    CliRunner().invoke(app, ["run", "--simulate", "skew.toml"])
+    story = "\n".join(step.text for step in screen_of(latest_run()).steps)
+    assert re.findall(r"acknowledged write (\d+)", story) == re.findall(r"dropped write (\d+)", story) != []
