@@ -21,9 +21,13 @@ from chaosctl.analysis.checks.data_types.readable_records import describe_first_
 from chaosctl.analysis.checks.evidence import at_time
 from chaosctl.analysis.facts.requests.survivors import nodes_serving_through
 from chaosctl.analysis.facts.run.fault_impact import effective_occurrences
+from chaosctl.analysis.facts.run.node_lifetimes import downtimes_of, own_exits
 from chaosctl.analysis.facts.run.phases import FaultPeriod
 from chaosctl.analysis.facts.run.steps import early_stop
 from chaosctl.analysis.facts.visibility import visibility_of
+from chaosctl.analysis.facts.visibility.accesses import vanished_writes
+from chaosctl.analysis.facts.visibility.counters import final_shortfall
+from chaosctl.analysis.facts.visibility.unreplicated import ANY_REPLICA
 from chaosctl.analysis.findings.blame import Blame, blame_of, fault_behind_command
 from chaosctl.analysis.findings.onset import step_control_of
 from chaosctl.analysis.metrics import measures_damage
@@ -37,6 +41,7 @@ from chaosctl.recording.files.measurements import MeasuredValue
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.files.verdict_document import (
     CheckResult,
+    Damage,
     Rank,
     ThresholdResult,
     Verdict,
@@ -65,6 +70,7 @@ from chaosctl.reports.wording.threshold_text import (
     threshold_text,
 )
 from chaosctl.support.text import as_clause, capitalized, printable
+from chaosctl.support.units import END_OF_TIME
 
 ELECTION_DATA_TYPES = ("leadership", "none")
 """They store no data. What they must keep consistent is who the leader is."""
@@ -118,7 +124,19 @@ def _clauses_of_failure(run: StoredRun) -> list[str]:
         return clauses
     if main_anomaly(run) or _first_failed(run, is_about_data=True):
         return [data_clause(run), _exit_clause(run) or clients_clause(run)]
-    return [_exit_clause(run) or _first_failed(run, is_about_data=False), data_clause(run)]
+    if exited := _exit_clause(run):
+        return [exited, _down_for_good_clause(run.recording), data_clause(run)]
+    return [_first_failed(run, is_about_data=False), data_clause(run)]
+
+
+def _down_for_good_clause(recording: Recording) -> str:
+    """Return which nodes of a service exited under load and were never started again, or ""."""
+    if recording.info.subject_kind != "service" or early_stop(recording):
+        return ""
+    exited = {event.node for event in own_exits(recording) if not event.was_starting}
+    down = [node for node, each in downtimes_of(recording).items() if each[-1].started_ns == END_OF_TIME]
+    nodes = sorted(exited.intersection(down))
+    return f"{name_nodes(nodes)} stayed down for the rest of the run" if nodes else ""
 
 
 def _clauses_of_fatal_start(run: StoredRun) -> list[str]:
@@ -233,12 +251,35 @@ def data_clause(run: StoredRun) -> str:
         return as_clause(unreadable.claim)
     anomaly = main_anomaly(run)
     if anomaly and anomaly.damage and anomaly.counted_as == "unreplicated-writes":
-        return f"{anomaly.damage.clause}, although present on {visibility_of(run.recording).holders}"
+        return _disagreement_clause(run, anomaly.damage)
+    if anomaly and anomaly.damage and anomaly.counted_as == "lost-writes" and run.recording.info.has_real_programs:
+        return anomaly.damage.clause + _extent_of_loss(run.recording)
     if anomaly and anomaly.damage:
         return _with_causes(run.recording, blame_of(run, anomaly.check), anomaly.damage.clause)
     if finding := _first_failed(run, is_about_data=True):
         return f"{finding}, but no check found wrong data" if is_data_intact(run) else finding
     return _tolerated_clause(run) or _intact_data_clause(run)
+
+
+def _disagreement_clause(run: StoredRun, missing: Damage) -> str:
+    """Return that some nodes lack writes in the end. If no node outranks them, those may only serve stale reads."""
+    visibility = visibility_of(run.recording)
+    stale = next((each.damage for each in found_anomalies(run) if each.counted_as == "stale-reads"), None)
+    if stale and visibility.holders == ANY_REPLICA:
+        return f"{stale.clause}, and the nodes still disagreed at the end"
+    return f"{missing.clause}, although present on {visibility.holders}"
+
+
+def _extent_of_loss(recording: Recording) -> str:
+    """Return the words that show how much more a lower bound of the lost writes may stand for, or ""."""
+    visibility = visibility_of(recording)
+    if shortfall := final_shortfall(visibility):
+        at_least = "at least " if shortfall.is_lower_bound else ""
+        return f", which left the counter {at_least}{shortfall.amount} short"
+    if not visibility.may_hide_losses or not visibility.reads_whole_keys:
+        return ""
+    vanished = vanished_writes(visibility.reads).keys() - visibility.missing_at_end
+    return f", and reads missed {len(vanished)} more that never came back" if vanished else ""
 
 
 def _first_failed(run: StoredRun, *, is_about_data: bool) -> str:

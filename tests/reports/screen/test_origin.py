@@ -266,6 +266,7 @@ def with_racing_adds(kind):
 def test_stale_caches_are_not_told_as_a_loss_after_a_fault(judged):
     run = judged(with_stale_caches(), "durability", "linearizable")
     assert NO_FAULT in answer_of(run)
+    assert re.search("stale.*disagree", answer_of(run))
     assert not re.search("lost|pause|never came back", answer_of(run) + story_of(run))
 
 
@@ -273,6 +274,7 @@ def test_stale_caches_are_not_told_as_a_loss_after_a_fault(judged):
 def test_a_story_begins_with_the_stale_read_before_any_fault_and_keeps_only_a_crash(judged, kind):
     run = judged(with_racing_adds(kind), "durability", "counter-no-stale-reads")
     assert NO_FAULT in answer_of(run)
+    assert "counter 4 short" in answer_of(run)
     assert steps_of(run)[0].when == "0.305 s"
     assert (kind in story_of(run)) == (kind == "crash")
 
@@ -301,3 +303,15 @@ def test_an_exit_follows_a_pause_only_if_the_node_has_served_nothing_since(judge
     builder = service(1, "echo").fault(1000, 1500, "pause", targets=["n1"]).call(served_ms, 5, f="echo", value="a")
     run = judged(builder.event(3000, "n1", "exited", "runner", status=3, expected=False), "progress")
     assert ("pause" in answer_of(run) + story_of(run)) == (served_ms < 1000)
+    assert "n1 stayed down" in answer_of(run)
+
+
+def test_a_lower_bound_of_losses_comes_with_the_writes_that_vanished_until_they_were_overwritten(judged):
+    builder = service(1, "key-value")
+    for key in range(3):
+        builder.call(100 + key, 5, f="write", value=[key, 7]).call(200 + key, 5, value=[key, None])
+    for key, value in enumerate([None, 8, 8]):
+        if value:
+            builder.call(300 + key, 5, f="write", value=[key, value])
+        builder.call(20_000 + key, 5, value=[key, value], final=True)
+    assert re.search(r"least 1 .* 2 more", answer_of(judged(builder, "durability")))
