@@ -28,6 +28,7 @@ FROZEN = {
     3: Frozen(results="58ea6fdea6b64b10", shapes="fc40432d42719d1a", shape_bytes=126_694),
     4: Frozen(results="a65fbffebe8ec0cd", shapes="823f502d1ada3381", shape_bytes=130_605),
     5: Frozen(results="94a792a144c515cf", shapes="4fbe66d856178f44", shape_bytes=132_958),
+    6: Frozen(results="5a8f848bade13827", shapes="760cc7a510683ee1", shape_bytes=135_686),
 }
 
 HOW = 'See "Change a stored shape" in CONTRIBUTING.md.'
