@@ -26,6 +26,8 @@ MAX_FAILED_LINES = 3
 
 NO_THRESHOLDS = GateLine(None, "no thresholds", "so downtime and latency have no limit")
 
+UNDESCRIBED_VIOLATION = "this property was violated"
+
 
 def gate_of(run: StoredRun) -> list[GateLine]:
     """Return the failed and the undecided checks, each threshold, and one line for the checks that have passed."""
@@ -76,7 +78,12 @@ def _finding(run: StoredRun, name: str, check: CheckResult, *, is_first: bool) -
     claim = as_clause(check.claim)
     if claim and not is_first and gravity_of(check) is Gravity.INVARIANT and _fits(name, claim):
         return claim
-    return describe_violation(name, run.recording.info.data_type) or claim or "this property was violated"
+    return describe_violation(name, run.recording.info.data_type) or claim or UNDESCRIBED_VIOLATION
+
+
+def violation_line(verdict: Verdict, name: str, data_type: str = "") -> GateLine:
+    """Return the line of a violated check for a screen that has no stored run, and so knows only the check's name."""
+    return GateLine(verdict, printable(name), describe_violation(name, data_type) or UNDESCRIBED_VIOLATION)
 
 
 def _undecided_checks(run: StoredRun, verdict: VerdictDocument) -> list[GateLine]:

@@ -18,6 +18,7 @@ from chaosctl.analysis.checks.evidence import client_name
 from chaosctl.analysis.importing.checking import CheckedHistory
 from chaosctl.recording.files.verdict_document import Counterexample, Verdict
 from chaosctl.reports.screen.blocks import GateLine, Headline, NoteLine, Screen, StepLine, ValueTable
+from chaosctl.reports.screen.gate import violation_line
 from chaosctl.support.text import as_sentence, join_sentences, printable, printable_json
 
 MAX_ARGUMENT_CHARS = 40
@@ -30,10 +31,12 @@ def history_screen(history: CheckedHistory) -> Screen:
     """Return the screen, whose answer is that of the first check with the worst result."""
     verdict = Verdict.worst([check.result for check in history.checks.values()])
     main = next(check for check in history.checks.values() if check.result is verdict)
-    words = {Verdict.PASS: "no violation", Verdict.FAIL: "violated", Verdict.UNKNOWN: "undecided"}
     gate, steps = [], []
     for name, check in history.checks.items():
-        gate.append(GateLine(check.result, name, words[verdict] if check is main else printable(check.why)))
+        if check is main:
+            gate.append(_main_line(verdict, name, history))
+        else:
+            gate.append(GateLine(check.result, name, printable(check.why)))
         if check.result is not Verdict.PASS:
             steps += [StepLine("", printable(each.text)) for each in check.evidence]
     notes = [join_sentences(main.detail, main.advice), *history.notes]
@@ -48,6 +51,15 @@ def history_screen(history: CheckedHistory) -> Screen:
         steps=steps,
         notes=[NoteLine("Note", printable(text)) for text in notes if text],
     )
+
+
+def _main_line(verdict: Verdict, name: str, history: CheckedHistory) -> GateLine:
+    """Return a short line for the check whose claim is the answer."""
+    if verdict is Verdict.FAIL:
+        return violation_line(verdict, name, history.recording.info.data_type)
+    if verdict is Verdict.PASS:
+        return GateLine(verdict, name, "no violation")
+    return GateLine(verdict, name, "this history could not decide it")
 
 
 def _valid_order(history: CheckedHistory, contradiction: Counterexample) -> ValueTable | None:

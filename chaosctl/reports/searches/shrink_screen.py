@@ -14,7 +14,8 @@ from dataclasses import replace
 from chaosctl.recording.files.search_documents import RunSize, ShrinkDocument
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.files.verdict_document import Verdict
-from chaosctl.reports.screen.blocks import GateLine, Headline, NextCommand, NoteLine, Screen, StepLine
+from chaosctl.reports.screen.blocks import Headline, NextCommand, NoteLine, Screen, StepLine
+from chaosctl.reports.screen.gate import violation_line
 from chaosctl.reports.screen.of_run import screen_of
 from chaosctl.reports.searches.search_screen import counted, labelled, report_command
 from chaosctl.reports.wording.commands import rerun_command
@@ -35,7 +36,7 @@ def shrink_screen(document: ShrinkDocument, run: StoredRun | None, *, show_all: 
     answer = as_sentence(document["claim"])
     if (again := document["confirmed"]) and again["runs"]:  # Ctrl-C may come before the first one has ended.
         answer += f" It failed like this in {again['failed']} of {counted(again['runs'], 'more run')}."
-    violated = [GateLine(Verdict.FAIL, printable(name), "violated") for name in document["violates"]]
+    violated = [violation_line(Verdict.FAIL, name) for name in document["violates"]]
     return Screen(
         headline=headline._replace(subject=["real processes"]),
         answer=printable(answer),

@@ -22,7 +22,7 @@ from chaosctl.recording.files.search_documents import VerifyDocument, Violation
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.files.verdict_document import Verdict
 from chaosctl.reports.screen.blocks import GateLine, NextCommand, NoteLine, Screen, StepLine, ValueTable
-from chaosctl.reports.screen.gate import listed
+from chaosctl.reports.screen.gate import listed, violation_line
 from chaosctl.reports.screen.of_run import screen_of
 from chaosctl.reports.searches.explore_screen import explore_screen, found_run
 from chaosctl.reports.searches.search_screen import (
@@ -72,7 +72,7 @@ def proving_run(document: VerifyDocument, folder: Path) -> StoredRun | None:
 
 
 def _with_violation(screen: Screen, violation: Violation, verdict: Verdict, folder: Path) -> Screen:
-    gate = [GateLine(verdict, printable(name), "violated") for name in violation["violates"]]
+    gate = [violation_line(verdict, name) for name in violation["violates"]]
     replay = NextCommand("Repeat", printable(f"chaosctl replay {shell_argument(violation['run'])}"))
     notes = [NoteLine("Why", printable(violation["why"], limit=1000)), *screen.notes]
     steps = list(violation_steps(violation))
