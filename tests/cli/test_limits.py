@@ -72,7 +72,7 @@ FILES_BY_COUNTED = {
 
 FILES_BY_MEASURED = {
     "Size of an experiment file": ("1 MB", RAFT.ljust(1_000_001), "1000000"),
-    "Longest duration": ("1000h", f'{RAFT}settle = "3600001s"', "1000h"),
+    "Longest duration": ("1000h", f'{RAFT}settle = "3600001s"', "1000 h"),
     "Shortest duration above 0": ("1ns", f'{RAFT}settle = "0.9ns"', "1ns"),
     "A derived time, such as the default `grace`": ("6h", f'{RAFT}workload.timeout = "46m"', "6 h"),
     "The operations that a `rate` gives, times the nodes of a pattern": (

@@ -196,7 +196,7 @@ def test_jitter_costs_raft_at_most_its_longest_round_trip_unless_it_reorders(sim
         (False, [ORDERED, faults('kind = "reorder"')], "set network.ordered = false"),
         (False, [REGIONS, "network.jitter=5ms", faults('kind = "reorder"')], "set network.ordered = false"),
         (False, ["network.jitter=5ms"], "needs network.round_trips"),
-        (False, [REGIONS, "network.jitter=41ms"], "at most 40ms"),
+        (False, [REGIONS, "network.jitter=41ms"], "at most 40 ms"),
     ],
 )
 def test_keys_that_contradict_the_order_or_lack_regions_are_errors(is_declared, settings, problem):
