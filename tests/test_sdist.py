@@ -35,6 +35,7 @@ def test_without_an_address_a_link_is_its_text_and_a_picture_is_left_out():
     assert description("See [the guide](docs/a.md).![A report](docs/c.png)", "", "v1") == "See the guide."
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("repository", [REPOSITORY, ""])
 def test_no_link_of_the_readme_stays_relative(repository):
     links = targets(description(README, repository, "v1"))

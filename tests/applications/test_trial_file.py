@@ -82,7 +82,7 @@ def file_with(*trials):
     return "\n".join([f'application = "{SHOP}"', "trials = [", *tables, "]"])
 
 
-@pytest.mark.rows(quick=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize("kind", TRIALS)
 def test_each_kind_survives_a_regression_test_a_saved_run_and_a_record(kind):
     text = file_with((kind, f'{KEYS[kind]}, name = "a", count = 2'))

@@ -173,6 +173,7 @@ def test_the_csv_of_a_name_has_only_its_newest_run_and_points_out_other_failures
     assert str(folder_of(0)) in result.stderr
 
 
+@pytest.mark.thorough
 def test_a_history_keeps_only_a_small_summary_of_each_run():
     """3,000 runs must fit into 200 MB together with chaosctl itself. The files of one run take over 100 kB."""
     first = run_on(0)
@@ -192,12 +193,14 @@ def test_a_history_keeps_only_a_small_summary_of_each_run():
     assert (many - few) / 6 < 10_000
 
 
+@pytest.mark.thorough
 def test_a_missed_limit_has_the_words_of_the_report_of_its_run():
     run_on(0, TOO_SLOW)
     sentence = re.search(r"The latency.*?limit of \S+ ms", " ".join(stdout_of("report good").split()))[0]
     assert sentence in " ".join(stdout_of("report --history good").split())
 
 
+@pytest.mark.thorough
 def test_a_loss_of_all_data_is_no_number_of_seconds():
     folder = run_on(0)
     metric = {"unit": "s", "values": [{"value": 2, "extra": {"at_least": True, "all_data": True}}]}

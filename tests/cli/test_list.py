@@ -101,6 +101,7 @@ def test_page_of_a_name_shows_its_keys():
     assert "partition" not in page
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("kind", ["patterns", "workloads"])
 def test_every_option_has_a_description(kind):
     for row in list_entries(kind):
@@ -166,7 +167,7 @@ def test_misspelt_name_gets_a_suggestion():
     assert "crash" in str(run_list("faults", "crahs").exception)
 
 
-@pytest.mark.rows(quick=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("term", "wanted", "unwanted"),
     [

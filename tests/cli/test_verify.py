@@ -97,6 +97,7 @@ def test_counterexample_is_a_run_without_metrics():
     assert "invalid run file" in stdout_of("report")
 
 
+@pytest.mark.thorough
 def test_report_draws_every_step_and_no_lost_message():
     file = Path("election.toml")
     file.write_text('system = { pattern = "raft-election", nodes = 3, options = { pre_vote = false } }')

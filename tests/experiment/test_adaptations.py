@@ -180,6 +180,7 @@ def test_the_notes_name_what_was_adapted(text, adapted):
     assert re.search(adapted, " ".join(notes))
 
 
+@pytest.mark.thorough
 def test_the_notes_do_not_say_that_a_timeout_of_the_file_was_adapted():
     text = file_of("raft", latency_ms=11, rest='system.options.election_timeout_min = "500ms"')
     note = " ".join(notes_of_run(text)["Adapted"])

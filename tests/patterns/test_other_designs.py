@@ -60,7 +60,7 @@ def test_a_node_may_refuse_or_wait_unless_its_pattern_promises_more(condition, r
     assert result.verdict == result.checks["progress"].result == verdict, result.why
 
 
-@pytest.mark.rows(quick=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("condition", "reaction"),
     [

@@ -124,6 +124,7 @@ def test_an_abandoned_game_ends_by_itself(monkeypatch):
     assert "Saved the game in single-played.toml" in result.output
 
 
+@pytest.mark.thorough
 def test_a_game_has_a_maximum_length(monkeypatch):
     monkeypatch.setattr(Simulated, "max_length_ns", 2_200_000_000)
     engine = Simulated(Game("single", [], on_processes=False), Path("results"))

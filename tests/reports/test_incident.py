@@ -51,6 +51,7 @@ def test_a_node_that_is_down_when_its_pause_ends_does_not_resume(simulated):
     assert not any("resume" in getattr(step, "text", "") for step in diagram_of(run).steps)
 
 
+@pytest.mark.thorough
 def test_a_restart_in_the_instant_of_its_crash_is_drawn_between_the_steps_of_the_two_processes(simulated):
     crash = f'{{ {AFTER_COMMIT}, restart_after = "0s" }}'
     run = simulated(experiment('pattern = "two-phase-commit", broken = "log-after-send"', crash, more=TWO_TRANSFERS))

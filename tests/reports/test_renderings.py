@@ -91,6 +91,7 @@ def test_missing_rows_are_ignored(store):
     assert "gone" in terminal_report(store(builder, verdict), show_all=True)
 
 
+@pytest.mark.thorough
 def test_a_damaged_message_log_hides_no_verdict(store):
     run = store(*failed_run())
     write_log(run.folder / "messages.jsonl.gz", b"{]\n")
@@ -124,6 +125,7 @@ def test_the_report_command_refuses_two_forms_at_once(tmp_path):
         report([], as_json=True, as_markdown=True, results=tmp_path)
 
 
+@pytest.mark.thorough
 def test_the_report_command_prints_the_newest_run(store, capsys):
     run = store(*failed_run())
     report(None, as_json=True, as_markdown=False, results=run.folder.parent.parent)

@@ -44,7 +44,7 @@ def transcript_of(store):
     return lines
 
 
-@pytest.mark.rows(quick=5)
+@pytest.mark.thorough
 @pytest.mark.parametrize("name", NAMES)
 def test_pattern_matches_its_golden_transcript(name, tmp_path):
     run_cli("run", GOLDEN / f"{name}.toml", "--simulate", "--quiet", "--results", tmp_path)

@@ -167,6 +167,7 @@ def test_passed_single_faults_do_not_make_up_for_unknown_seeds(workers, unknown_
     assert explore(f"{UNDER_LOAD} --seeds 5")["exit_code"] == exit_code
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("expected", ["pass", "fail"])
 def test_it_is_unknown_if_no_fault_could_be_tried(expected):
     document = explore(f"{SCRIPTED} --set expect.verdict={expected} --set workload.timeout=1ms")
@@ -178,6 +179,7 @@ def test_the_run_without_faults_alone_is_no_pass(workers):
     assert explore(SCRIPTED)["exit_code"] == 4
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("name", "fault"),
     [

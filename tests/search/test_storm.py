@@ -90,11 +90,13 @@ def test_seeds_vary_what_the_file_leaves_open_and_nothing_that_it_sets():
     }
 
 
+@pytest.mark.thorough
 def test_pace_follows_the_timeouts_of_the_protocol():
     options = '{ heartbeat_interval = "200ms", election_timeout_min = "2s", election_timeout_max = "3s" }'
     assert 1.8 <= pilot_of(f'system = {{ pattern = "raft-election", options = {options} }}').pace_s <= 3.1
 
 
+@pytest.mark.thorough
 def test_node_that_is_cut_off_gets_further_writes():
     text = """
     system.pattern = "quorum-register"

@@ -190,6 +190,7 @@ def test_a_start_that_sends_is_not_held_against_the_values_before_the_crash():
     assert run({"faults": [crash]}).checks["rule"].result == "pass"
 
 
+@pytest.mark.thorough
 def test_invariants_see_exactly_the_values_that_the_role_had():
     """The role changes a nested value at random and in place, and shows its JSON beside it."""
     members = """
@@ -223,6 +224,7 @@ def test_invariants_see_exactly_the_values_that_the_role_had():
     assert check.counts["steps"] > 75
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("growth", ['self.log.append("x" * 1000)', 'self.log[str(len(self.log))] = "x" * 1000'])
 def test_a_growing_value_is_recorded_once_and_only_up_to_the_limit(growth):
     members = f"""

@@ -171,6 +171,7 @@ def test_following_advice_uncovers_a_planted_bug(simulate, obstacle):
     assert run_after_advice(simulate, experiment_with("outbox"), *planted, *obstacle).verdict == "fail"
 
 
+@pytest.mark.thorough
 def test_a_fault_after_the_decision_has_an_effect_with_the_advised_start(simulate):
     def verdict(start):
         overrides = [f"workload.options.start={start}", with_faults(LOSS | {"message": "prepare", "probability": 0.5})]

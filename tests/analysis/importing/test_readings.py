@@ -119,6 +119,7 @@ def suggested_initial(history):
     return hint and (shlex.split(hint[1])[0], hint[2].endswith("no check fails"))
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.conformance) for seed in range(1, 10))])
 @pytest.mark.parametrize("spelling", SPELLINGS)
 def test_each_spelling_has_the_known_verdict_with_any_true_options(check, spelling, seed):

@@ -88,6 +88,7 @@ class Standby:
         return judged.result
 
 
+@pytest.mark.thorough
 @settings(max_examples=40)
 @given(RANDOMS)
 def test_the_bounds_contain_the_true_loss_and_are_a_few_requests_apart(random):

@@ -34,6 +34,7 @@ def is_spent(run: RunBuilder, **keys) -> bool:
     return exceeded_limit([limit], run.recording, since_ns) is not None
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(3))
 def test_the_budget_is_spent_just_after_the_true_outage_has_reached_the_limit(seed):
     limit_ms = Random(seed).randrange(300, 3000)
@@ -80,6 +81,7 @@ def test_a_stopped_run_fails_if_its_limit_is_exceeded_and_never_passes(limit_s, 
     assert document.exit_code != ExitCode.PASSED
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("has_endpoints", "delay_ms", "verdict"), [(True, 100, "fail"), (True, 600, "unknown"), (False, 100, "unknown")]
 )

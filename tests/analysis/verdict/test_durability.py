@@ -71,7 +71,7 @@ def test_the_bounds_of_lost_writes_contain_the_true_number(count, reads, seed):
     assert 0 < lost.value <= count <= lost.extra.get("at_most", lost.value)
 
 
-@pytest.mark.rows(quick=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize("kind", ["txn-rw-register", "txn-list-append"])
 @pytest.mark.parametrize("seed", range(1, 4))
 def test_later_transactions_do_not_hide_a_loss(kind, seed):

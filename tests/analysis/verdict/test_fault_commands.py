@@ -103,6 +103,7 @@ def test_the_outage_during_the_retries_of_end_fails_no_limit_on_recovery():
     assert run.verdict(at_most("recovery-after-fault", 3)).verdict is Verdict.PASS
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("node", "expected"), [("n1", Verdict.UNKNOWN), ("n2", Verdict.PASS)])
 def test_a_command_that_changes_nothing_passes_only_if_it_spares_the_leader(node, expected):
     assert GameDay().command(START, END, node=node).load().verdict(at_most("downtime", 1)).verdict is expected

@@ -132,6 +132,7 @@ def test_a_worker_that_logs_its_attempts_does_not_fail_and_passes_with_the_print
     assert not suspects_in("attempt-rows", ignore=names)
 
 
+@pytest.mark.thorough
 def test_of_all_designs_only_the_forgotten_refund_fails_for_business_data():
     suspects = suspects_in("designs", matters=["ledger", "trips", "hotels.free"])
     assert [str(each.cause) for each in suspects if not each.symptom.doubt] == ["POST /forgotten/*, not undone: ledger"]

@@ -65,6 +65,7 @@ def test_only_a_file_that_is_read_keeps_a_second_instance_from_running(use, is_s
     assert bool(second and second.why_not_parallel) == is_state
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("use", ["appended to", "read and written"])
 @pytest.mark.linux
 def test_a_use_before_the_first_scan_counts_too(use, tmp_path, monkeypatch):

@@ -101,6 +101,7 @@ def test_a_node_has_clients_only_while_it_is_a_member(simulate, load):
     assert homes_between(removed_ns, recording.info.end_ns) == {"n1", "n2", "n4"}
 
 
+@pytest.mark.thorough
 def test_the_only_client_moves_to_a_member_when_its_node_is_removed(simulate):
     text = CLUSTER.replace("workload.rate = 30", 'workload.clients = 1\nnetwork.latency = "10ms"')
     run = simulate(text, overrides=[with_faults(campaign("n2", "0s"), change("remove", "n1", "300ms"))])

@@ -58,6 +58,7 @@ def times_ns(run, event):
     return [row.time for row in run.finished.recording.events if row.event == event]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("outage", OUTAGES)
 def test_no_write_is_lost_while_the_primary_waits(outage, simulate):
     run = fail_over(simulate, outage, from_ms=1000, until_ms=2500, crash_ms=1400)
@@ -68,6 +69,7 @@ def test_no_write_is_lost_while_the_primary_waits(outage, simulate):
     assert not lost_keys(run)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("outage", OUTAGES)
 def test_a_promotion_loses_exactly_the_writes_that_were_acknowledged_alone(outage, simulate):
     run = fail_over(simulate, outage, from_ms=1000, until_ms=2500, crash_ms=2000)

@@ -26,6 +26,7 @@ def test_a_crash_and_duplicates_leave_each_request_whole_and_applied_once(kind, 
     assert run.events("committed")
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("kind", ["bank", "order"])
 def test_a_wiped_disk_fails_although_the_totals_stay_right(kind, simulate):
     run = simulate(SINGLE, overrides=[f"workload.kind={kind}", with_faults(CRASH | {"disk": "wipe"})])

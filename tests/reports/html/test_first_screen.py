@@ -75,6 +75,7 @@ def test_a_second_track_of_leaders_lasts_only_while_two_nodes_lead(store):
     assert [(*bar.labels, bar.left, bar.right) for bar in second.bars] == [("n2", x_at(2000), x_at(3000))]
 
 
+@pytest.mark.thorough
 def test_a_shortened_log_keeps_the_rows_around_faults_and_evidence(store, monkeypatch):
     monkeypatch.setattr(log, "MAX_ROWS", 60)
     builder = RunBuilder(event_captions={"ticked": "tick {number}"}).call(0, 5).fault(505, 508, targets=["n2"])

@@ -143,6 +143,7 @@ def test_the_index_reads_the_logs_of_another_experiment_only_when_they_have_chan
     assert "NO VERDICT b" in words(index()[0])
 
 
+@pytest.mark.thorough
 def test_lower_bounds_and_missing_values_do_not_look_exact():
     chaosctl("run", "--simulate", experiment("a", TOO_SLOW))
     file = RESULTS / "a/latest/metrics.json"

@@ -53,6 +53,7 @@ def test_a_busy_machine_excuses_no_timeout_at_a_node_that_was_stopped_throughout
     assert verdict.thresholds[0].result == result
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("fails_from_ms", "names_fault"), [(3000, True), (500, False)])
 def test_an_unknown_answer_has_the_value_and_the_limit_before_the_machine(judged, fails_from_ms, names_fault):
     builder = busy_run(paused="n1", fails_from_ms=fails_from_ms)

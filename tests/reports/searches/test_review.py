@@ -137,7 +137,7 @@ def terminal_cells(screen, design, faults):
     return cells
 
 
-@pytest.mark.rows(quick=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(6))
 def test_every_format_shows_the_same_cells(seed):
     document, texts = draw_review(seed)

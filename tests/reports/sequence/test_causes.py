@@ -115,6 +115,7 @@ def test_timeline_diagram_and_metric_show_the_ballot_that_chose_the_value(simula
     assert overall_value(run, "time-to-consensus").value == (row.time - run.recording.operations[0].time) / 1e9
 
 
+@pytest.mark.thorough
 def test_time_to_consensus_is_a_lower_bound_if_no_value_is_chosen(simulated):
     run = simulated(PROPOSERS.replace('"10ms"', '"10ms", links = [{ message = "accept", loss = 1.0 }]'))
     measured = overall_value(run, "time-to-consensus")

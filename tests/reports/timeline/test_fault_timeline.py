@@ -76,6 +76,7 @@ def test_each_step_has_one_entry_and_only_the_blamed_one_is_open(store):
     assert "<script>|" not in page.render(run)
 
 
+@pytest.mark.thorough
 def test_the_plot_names_each_step_and_marks_only_the_blamed_one(store):
     labels = re.findall(r'<span class="slanted">(.*?)</span>', page.render(store(plan(), blaming_the_restart())))
     assert len(labels) == 5
@@ -147,6 +148,7 @@ def test_timed_faults_claim_no_recovery_and_say_what_was_served_afterwards(store
     assert "recovered" not in crash + pause
 
 
+@pytest.mark.thorough
 def test_blamed_fault_is_kept_among_too_many(store):
     builder = RunBuilder(**SERVICE)
     for number in range(150):

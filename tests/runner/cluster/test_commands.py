@@ -80,6 +80,7 @@ def test_a_run_that_ends_with_an_error_names_the_end_command_that_never_succeede
     assert f"rm {tmp_path / 'missing'}" in capsys.readouterr().err
 
 
+@pytest.mark.thorough
 def test_a_failed_start_command_is_undone_at_once_and_makes_the_verdict_unknown(run_nodes):
     run = run_nodes("correct", duration="10m", more=command_fault(start=["ls", "/no-such-folder"], end=["true"]))
 

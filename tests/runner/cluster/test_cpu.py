@@ -86,6 +86,7 @@ def test_a_node_that_is_always_busy_and_answers_in_time_is_not_overloaded(simula
     assert (run.verdict, run.metric("overload-time")) == ("pass", 0)
 
 
+@pytest.mark.thorough
 def test_failures_that_a_fault_explains_do_not_make_a_busy_node_overloaded(simulate):
     fault = 'faults = [{ kind = "pause", target = "n1", at = "500ms", duration = "1.5s" }]'
     run = simulate(f"{SINGLE}workload = {{ clients = 10 }}\n{fault}")

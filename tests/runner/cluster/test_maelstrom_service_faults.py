@@ -80,6 +80,7 @@ def test_a_fault_can_separate_one_node_from_a_service(simulate, fault):
     assert separated < connected / 2
 
 
+@pytest.mark.thorough
 def test_a_service_can_be_in_a_partition_group(simulate):
     run = simulate(make_experiment('kind = "partition", groups = [["n1", "lin-kv"], ["rest"]]'))
 

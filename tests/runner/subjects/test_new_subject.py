@@ -78,6 +78,7 @@ class SnippetSubject(Subject):
         return NodeProgram((sys.executable, "-c", self.experiment.system.snippet))
 
 
+@pytest.mark.thorough
 def test_a_new_kind_of_subject_runs_with_its_own_program_defaults_and_preflight(monkeypatch, tmp_path):
     monkeypatch.setitem(
         SUBJECTS, "snippet", SubjectEntry(("system.snippet",), f"{__name__}:SnippetScope", f"{__name__}:SnippetSubject")

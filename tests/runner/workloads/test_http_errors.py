@@ -15,6 +15,7 @@ def final_reads(run):
     return [call for call in calls_of(run.finished.recording) if call.invoked.final]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("response", "availability"), [("refused", 1), ("503", 0)])
 def test_only_a_refused_read_moves_uncounted(simulate, response, availability):
     run = simulate(NOTES, overrides=["system.nodes=2", f'system.options.n2_reads="{response}"', "recovery_timeout=1s"])

@@ -55,6 +55,7 @@ def test_followers_are_still_tested(simulate):
     assert run.finished.verdict.checks["linearizable"].result == "fail"
 
 
+@pytest.mark.thorough
 def test_a_moved_write_obliges_no_later_read_at_home(simulate):
     overrides = ["system.options.followers_read_until=2", 'expect.checks=["read-your-writes"]']
     assert simulate(KEEPER, overrides=overrides).finished.verdict.checks["read-your-writes"].result == "pass"
@@ -75,6 +76,7 @@ def test_clients_of_followers_return_to_a_leader_that_was_silent(simulate):
     assert all(call.has_result for call in workload_calls(run.finished.recording) if call.due_ns > 1.6 * NS_PER_S)
 
 
+@pytest.mark.thorough
 def test_the_script_of_a_run_sends_a_moved_operation_where_it_was_served(simulate):
     finished = simulate(KEEPER).finished
     steps = script_of(finished.plan, finished.recording, 2)
@@ -104,6 +106,7 @@ def test_a_probe_writes_even_if_the_load_has_stopped_drawing_writes(simulate):
     assert 'unavailable for "write"' in run.why
 
 
+@pytest.mark.thorough
 def test_a_probe_reads_the_key_after_a_refused_cas(simulate):
     """The load has only cas, and the value changes unseen: during the load, and again after the final read."""
     overrides = ["system.nodes=1", "system.options.changes_from=1", "workload.options={ keys = 1, reads = 0, cas = 1 }"]

@@ -152,7 +152,7 @@ def test_a_new_baseline_knows_the_definitions_of_its_time(monkeypatch):
     assert redefined(newer.metric_names, newer.revisions, recording) == ["availability"]
 
 
-@pytest.mark.rows(quick=2)
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("is_stepwise", "bounds_s", "expected"),
     [(True, (0.4, 0.6), []), (True, (7, 7.1), []), (False, (3.3, 7.1), []), (True, (3.3, 7.1), ["downtime"])],

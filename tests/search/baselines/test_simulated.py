@@ -275,6 +275,7 @@ def test_regression_exits_1(chaosctl, tmp_path):
     assert re.findall(r"\d+ ms", last_screen().gate[0].value) == ["1 ms", "2 ms"]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("kind", ["missing", "experiment", "format", "garbage"])
 def test_missing_or_invalid_baseline_exits_2(kind, chaosctl, tmp_path):
     file = tmp_path / "ask.baseline.json"

@@ -308,7 +308,7 @@ def test_run_error_does_not_stop_other_runs(monkeypatch, tmp_path):
     ]
 
 
-@pytest.mark.rows(quick=2)
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("verdicts", "slowdowns"),
     [(["pass", "pass"], [4, 4]), (["pass", "busy", "pass", "busy"], [4, 4, 8, 8]), (["fail", "busy"], [4, 4])],

@@ -90,6 +90,7 @@ def test_each_fault_that_is_left_is_shown():
     assert diagram_of(Path("results/storm/shrink/seed-1.toml")).count(" crash") == 6
 
 
+@pytest.mark.thorough
 def test_the_diagram_has_the_read_that_saw_an_unfinished_write():
     assert re.findall(r"ok: value (\d)", diagram_of("storm.toml")) == ["2", "1"]
 

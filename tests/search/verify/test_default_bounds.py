@@ -193,7 +193,7 @@ def writes_and_a_read(second_key):
     return "".join(f'[[workload.script]]\nat = "0s"\nnode = "n1"\n{step}\n' for step in steps)
 
 
-@pytest.mark.rows(quick=3)
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("bounds", "script", "left_out"),
     [
@@ -210,7 +210,7 @@ def test_a_pass_begins_with_what_its_bounds_leave_out(bounds, script, left_out):
     assert (result["verdict"], result["why"].partition("But they allow ")[2]) == ("pass", left_out)
 
 
-@pytest.mark.rows(quick=2)
+@pytest.mark.thorough
 @pytest.mark.parametrize(("start", "verdict"), [([], "pass"), ([99], "fail")], ids=["correct", "invents"])
 @pytest.mark.parametrize(
     ("workload", "check", "value"),

@@ -101,6 +101,7 @@ def test_all_ways_give_an_invariant_the_values_that_live_nodes_record(members, v
     assert values_of_search(f"{bounds}, reductions = false")[0] == expected
 
 
+@pytest.mark.thorough
 def test_a_value_that_passes_at_once_is_a_counterexample_with_its_changes():
     rule = "def stays_zero(nodes): return nodes['n1'].value == 0"
     write_toy(FLICKERS, rule, declared="invariants=(stays_zero,)")
@@ -112,6 +113,7 @@ def test_a_value_that_passes_at_once_is_a_counterexample_with_its_changes():
     assert "! value = 1" in run_chaosctl(f"report {violation['run']}")
 
 
+@pytest.mark.thorough
 def test_the_silent_steps_of_several_nodes_lead_to_a_counterexample():
     members = """
         value = 0

@@ -72,6 +72,7 @@ def test_interrupt_inside_a_role_is_no_violation():
     assert_unknown(verify("timers = 1"), "interrupted")
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("body", "words"),
     [

@@ -47,6 +47,7 @@ def load_project(services, *overrides, **top_level):
     return load(EXPERIMENT, catalogue(), file="chaos.toml", overrides=overrides)
 
 
+@pytest.mark.thorough
 def test_the_shop_has_the_services_order_and_links_of_its_compose_file():
     experiment = load_file(SHOP / "compose.toml", catalogue(), ["system.environment.COMPOSE_PROFILES=outbox"])
     system = experiment.system
@@ -58,6 +59,7 @@ def test_the_shop_has_the_services_order_and_links_of_its_compose_file():
     assert {"reset-api-to-db", "reset-worker-to-broker", "crash-relay"} <= {fault.name for fault in experiment.faults}
 
 
+@pytest.mark.thorough
 def test_a_saved_experiment_loads_without_docker_and_has_no_password(monkeypatch):
     experiment = load_file(SHOP / "compose.toml", catalogue())
     monkeypatch.setitem(os.environ, "PATH", "")
@@ -70,6 +72,7 @@ SECRET_FILE = {"environment": {"POSTGRES_PASSWORD_FILE": "/run/secrets/word"}, "
 MYSQL_ROOT = {"MYSQL_ROOT_PASSWORD": "a$$b", "MYSQL_DATABASE": "shop"}
 
 
+@pytest.mark.thorough
 @pytest.mark.rows(ci=slice(0, None, 3))
 @pytest.mark.parametrize(
     ("server", "url", "kind", "port", "login"),
@@ -105,6 +108,7 @@ FROM server
 """
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("server", "kind"),
     [
@@ -128,6 +132,7 @@ def test_a_server_is_recognised_by_what_its_image_runs(server, kind, request):
         assert access_to(project.services["db"], project, kind, url=None) == (None, Login("shop", "x3", "shop"))
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("name", ["create-invoices", "migrate", "worker"])
 def test_only_the_file_and_never_the_name_says_whether_a_service_runs_once(name):
     def service(*overrides, **settings):
@@ -139,6 +144,7 @@ def test_only_the_file_and_never_the_name_says_whether_a_service_runs_once(name)
     assert not service(f"system.services.{name}.once=false").container.may_finish
 
 
+@pytest.mark.thorough
 def test_the_file_can_overrule_each_guess():
     services = {"cache": {"image": "redis"}, "db": {"image": "own"}, "init": {"image": "own"}, "all": {"image": "own"}}
     overrides = ['system.services.cache.kind=""', "system.services.db.kind=mariadb", "system.services.init.once=false"]
@@ -148,6 +154,7 @@ def test_the_file_can_overrule_each_guess():
     assert system.node_names() == ["api", "cache", "db", "init"]
 
 
+@pytest.mark.thorough
 def test_all_programs_wait_for_a_command_before_start_except_those_that_it_needs():
     services = {
         "api": API | {"depends_on": ["vault"]},
@@ -162,6 +169,7 @@ def test_all_programs_wait_for_a_command_before_start_except_those_that_it_needs
     assert load(dump(experiment), catalogue()) == experiment
 
 
+@pytest.mark.thorough
 def test_what_could_touch_real_data_is_refused_all_at_once():
     os.makedirs("sockets/postgresql")
     os.mknod("sockets/postgresql/.s.PGSQL.5432", stat.S_IFSOCK)
@@ -179,6 +187,7 @@ def test_what_could_touch_real_data_is_refused_all_at_once():
     assert "sockets, which contains sockets of the host" in str(error.value)
 
 
+@pytest.mark.thorough
 def test_a_compose_file_can_be_validated_without_a_scenario():
     write_project({})
     assert CliRunner().invoke(app, ["validate", "compose.yaml"]).exit_code == 0
@@ -188,6 +197,7 @@ def test_a_compose_file_can_be_validated_without_a_scenario():
     assert (refusal.exit_code, "pid: host" in refusal.output) == (2, True)
 
 
+@pytest.mark.thorough
 def test_new_application_writes_a_valid_experiment_beside_a_compose_file():
     write_project({"db": {"image": "postgres"}, "agent": {"image": "own", "pid": "host"}})
 
@@ -213,6 +223,7 @@ def follow_advice(*options):
 ENGINE_SOCKET = {"volumes": ["/var/run/docker.sock:/var/run/docker.sock:ro"]}
 
 
+@pytest.mark.thorough
 def test_the_advice_keeps_every_container_that_the_user_has_not_skipped():
     unsafe = [
         ENGINE_SOCKET,
@@ -231,6 +242,7 @@ def test_the_advice_keeps_every_container_that_the_user_has_not_skipped():
     assert read_project([file, file.with_name("chaos.yaml")], {}).services["api"].settings["cap_add"] == ["CHOWN"]
 
 
+@pytest.mark.thorough
 def test_the_advice_keeps_an_unsafe_application_and_its_server():
     api = API | ENGINE_SOCKET | {"privileged": True, "depends_on": ["db"]}
     db = {"image": "postgres", "volumes": ["real:/var/lib/postgresql/data"]}
@@ -247,6 +259,7 @@ def test_the_advice_keeps_an_unsafe_application_and_its_server():
 BUILT = {"build": ".", "depends_on": ["db"]}
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("services", "entry", "port"),
     [
@@ -278,6 +291,7 @@ def test_the_port_that_is_taken_or_advised_first_is_the_applications(services, e
     assert system.services[entry].ready == f"http://{{listen:{port}}}"
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("api", ["{url}", "{api:8000}"])
 def test_a_scenario_can_call_each_service_that_it_names(api):
     write_project({"api": {"image": "own", "ports": ["8000"]}, "stock": {"image": "own", "ports": ["9000"]}})
@@ -287,12 +301,14 @@ def test_a_scenario_can_call_each_service_that_it_names(api):
     assert system.http_programs() == ["api", "stock"]
 
 
+@pytest.mark.thorough
 def test_the_advice_invents_no_port():
     write_project({"api": {"image": "own"}})
 
     assert "api.ready=http://{listen:PORT}" in CliRunner().invoke(app, ["validate", "compose.yaml"]).output
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("names", [["docker-compose.local.yml"], ["local.yml", "production.yml"], ["dev/compose.yml"]])
 def test_new_application_finds_a_compose_file_of_any_name(names):
     Path("dev").mkdir()
@@ -308,6 +324,7 @@ def test_new_application_finds_a_compose_file_of_any_name(names):
     assert not list(Path().glob("*.py"))
 
 
+@pytest.mark.thorough
 def test_a_list_of_files_says_that_it_leaves_the_override_file_out(capsys):
     for name in ("docker-compose.override.yml", "second.yaml"):
         Path(name).write_text("services: {worker: {image: own}}")
@@ -318,12 +335,14 @@ def test_a_list_of_files_says_that_it_leaves_the_override_file_out(capsys):
     assert "docker-compose.override.yml is not read" in capsys.readouterr().err
 
 
+@pytest.mark.thorough
 def test_a_variable_that_is_not_set_is_named(capsys):
     Path("compose.override.yaml").write_text("services: {worker: {image: own, command: [work, '${QUEUE_OF_NOBODY}']}}")
     load_project({})
     assert "QUEUE_OF_NOBODY" in capsys.readouterr().err
 
 
+@pytest.mark.thorough
 def test_secrets_are_masked_but_no_word_that_results_show_anyway():
     environment = {
         "POSTGRES_USER": "shop",
@@ -340,6 +359,7 @@ def test_secrets_are_masked_but_no_word_that_results_show_anyway():
     assert [word for word in ("sk_test_4eC39", "hunter22", "sesame77") if word in mask(word)] == []
 
 
+@pytest.mark.thorough
 def test_compose_passes_on_the_secrets_of_a_build():
     Path("token").write_text("npm_7Hq2x")
     services = {"web": {"build": {"context": ".", "secrets": ["npm", "pip"]}}}
@@ -357,6 +377,7 @@ def test_the_url_of_a_server_may_have_any_valid_port():
         load_project(services, 'system.services.db.url="postgresql://db:65536/shop"')
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("action", ['{ post = "/tidy" }', '{ run = ["true"] }'])
 def test_a_server_in_a_container_gets_no_advice_that_is_refused_too(action):
     with pytest.raises(BadInput, match="Use a command fault"):

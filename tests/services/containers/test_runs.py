@@ -266,6 +266,7 @@ def test_a_program_with_restart_may_exit_at_its_first_start():
     assert "/missing" in process.stderr
 
 
+@pytest.mark.thorough
 def test_without_an_engine_the_run_says_so(monkeypatch):
     monkeypatch.setenv("DOCKER_HOST", "unix:///nowhere.sock")
     with pytest.raises(MissingRequirement, match=r"No Docker engine responds at /nowhere\.sock"):

@@ -82,7 +82,7 @@ def test_a_running_service_with_old_data_must_be_reset(service, kind):
     assert "Reset" in error_of(service, Rows([7]), file_of(kind, ENDPOINTS), "endpoints")
 
 
-@pytest.mark.rows(quick=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize(("kind", "first"), [("records", FIRST_VALUE), ("g-set", 0)])
 def test_seeded_rows_are_no_old_data_and_no_client_sends_their_values(service, kind, first):
     seeded = first + FIRST_VALUES

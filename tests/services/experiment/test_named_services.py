@@ -63,6 +63,7 @@ def test_each_replica_of_a_service_that_is_left_out_keeps_its_links():
     assert all({"worker-1", "worker-2"} <= set(group) for group in partition.groups)
 
 
+@pytest.mark.thorough
 def test_a_recorded_application_loads_without_the_file_that_describes_its_server():
     recorded = dump(load_file(SHOP, catalogue())).replace('kind = "redis"', 'kind = "missing.py"')
     assert load(recorded, replace(catalogue(), is_for_recording=True)).system.services["broker"].kind == "recorded"
@@ -114,7 +115,7 @@ def test_operations_need_effects_unless_a_server_shows_their_changes():
         load_file(SHOP, catalogue(), ["expect={}", "system.environment={}", f"system.services={{ api = {api} }}"])
 
 
-@pytest.mark.rows(quick=4)
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("override", "message"),
     [

@@ -52,7 +52,7 @@ def test_plain_values_are_those_of_yaml_1_2():
     assert document["x"] == ["no", "2030-01-01", "12:30", "=", "007", 1.5, True, None]
 
 
-@pytest.mark.rows(quick=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("content", "cause"),
     [

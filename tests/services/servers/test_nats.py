@@ -61,6 +61,7 @@ def test_a_read_fetches_only_what_is_new(stream):
     assert statistics["in_msgs"] - received_before < len(ELEMENTS) / 2
 
 
+@pytest.mark.thorough
 def test_a_read_shows_that_the_newest_message_was_lost(stream):
     server, client = stream
     client.run(client.jetstream.delete_msg(nats.STREAM_NAME, len(ELEMENTS)))
@@ -68,6 +69,7 @@ def test_a_read_shows_that_the_newest_message_was_lost(stream):
     assert server.read(client) == [*ELEMENTS[:-1], 100]
 
 
+@pytest.mark.thorough
 def test_a_read_after_a_pause_shows_that_an_old_message_was_lost(stream, monkeypatch):
     server, client = stream
     client.run(client.jetstream.delete_msg(nats.STREAM_NAME, 1))

@@ -156,7 +156,7 @@ class Run:
         return sum(each - 1 for each in Counter(bases[value] for value in self.store.applied).values())
 
 
-@pytest.mark.rows(quick=2)
+@pytest.mark.thorough
 @pytest.mark.parametrize("versions", ["revision", "hash"])
 @pytest.mark.parametrize("versioned", [("update",), ("update", "delete")], ids=["update", "both"])
 @pytest.mark.parametrize("retries", [{}, {"retried": ("update",), "update_retries": 2}], ids=["once", "retried"])
@@ -198,6 +198,7 @@ def test_reads_from_a_replica_that_lags_lose_no_update():
     assert {Run(Store(Random(seed), lags=True)).play().check(CHECK).result for seed in range(5)} == {"pass"}
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("bug", [{"compares": False}, {"locks": False}, {"versions": "timestamp"}], ids=str)
 def test_each_lost_update_is_counted(bug):
     for seed in range(5):
