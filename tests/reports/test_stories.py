@@ -11,7 +11,7 @@ from chaosctl.analysis.findings.shown_outages import fault_ended_before, longest
 from chaosctl.recording.files.stored_run import read_run
 from chaosctl.recording.files.verdict_document import Verdict
 from chaosctl.reports.ci.document import summary_json
-from chaosctl.reports.screen.answer import CONSISTENT, data_clause
+from chaosctl.reports.screen.data_clause import CONSISTENT, data_clause
 from chaosctl.reports.screen.of_run import screen_of
 from chaosctl.reports.screen.values import ALL_DATA_TEXT, WITHOUT_ISOLATED
 from chaosctl.reports.timeline.outage_words import outage_text

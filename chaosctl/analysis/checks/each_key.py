@@ -14,7 +14,7 @@ def worst_of_keys(result_by_key: Mapping[Hashable, CheckResult]) -> CheckResult:
     """Return the result of one key with the worst verdict, with the damage of all keys that share this verdict."""
     verdict = Verdict.worst([result.result for result in result_by_key.values()])
     worst = {key: result for key, result in result_by_key.items() if result.result is verdict}
-    key = min(worst, key=lambda key: _doubt(worst[key]))
+    key = min(worst, key=lambda key: _uncertainty(worst[key]))
     result = worst[key]
     if len(worst) > 1:
         result = result.with_detail(f"The verdict on {count_text(len(worst) - 1, 'other key')} is the same.")
@@ -26,7 +26,7 @@ def worst_of_keys(result_by_key: Mapping[Hashable, CheckResult]) -> CheckResult:
     return result.with_reason(result.reason._replace(claim=f"Key {value_text(key)}: {result.claim}"))
 
 
-def _doubt(result: CheckResult) -> tuple[bool, int]:
+def _uncertainty(result: CheckResult) -> tuple[bool, int]:
     """Sort certain violations first, and then what is overdue for the longest, because that may become unknown."""
     if result.overdue is None:
         return False, 0

@@ -32,8 +32,8 @@ from chaosctl.recording.files.measurements import REGION_PREFIX, MeasuredValue, 
 from chaosctl.recording.files.search_documents import LocalOutage, SeedGroup, SweepDocument, SweptThreshold
 from chaosctl.recording.files.verdict_document import ThresholdResult, Verdict
 from chaosctl.reports.details.anomalies import found_anomalies, main_anomaly
-from chaosctl.reports.screen.answer import data_clause, partial_reads_clause
 from chaosctl.reports.screen.blocks import GateLine, NextCommand, NoteLine, Screen, StepLine, ValueTable
+from chaosctl.reports.screen.data_clause import data_clause, partial_reads_clause
 from chaosctl.reports.screen.gate import NO_THRESHOLDS, injected_line, listed
 from chaosctl.reports.screen.table import METRICS_BY_PHASE
 from chaosctl.reports.screen.values import ALL_DATA_TEXT, NOT_MEASURED, WITHOUT_ISOLATED

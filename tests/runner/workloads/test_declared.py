@@ -7,7 +7,7 @@ from typer.testing import CliRunner
 
 import chaosctl
 from chaosctl.cli.app import app
-from chaosctl.reports.screen.answer import NOTHING_WRONG
+from chaosctl.reports.screen.data_clause import NOTHING_WRONG
 from chaosctl.runner.workloads.operation_log import outcome_of
 
 pytestmark = pytest.mark.thorough

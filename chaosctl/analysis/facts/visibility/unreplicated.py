@@ -58,7 +58,7 @@ def with_unreplicated(recording: Recording, visibility: Visibility) -> Visibilit
     if leader is None and recording.info.has_real_programs and (kept_anywhere := _on_any_replica(visibility, finals)):
         if kept_anywhere - kept:
             holders, kept = ANY_REPLICA, kept | kept_anywhere
-        if visibility.may_hide_losses:  # The doubt lowers only the lower bound of the count, and never the upper one.
+        if visibility.may_hide_losses:  # This lowers only the lower bound of the count, and never the upper one.
             adjacent = writes_adjacent_to_lost(replace(visibility, lost=visibility.lost - shown))
     return replace(
         visibility,
