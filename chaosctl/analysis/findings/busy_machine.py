@@ -61,6 +61,11 @@ def delays_of(recording: Recording) -> list[Delay]:
     return list(chain.from_iterable(event.delays for event in events_of(recording, MachineBusy)))
 
 
+def has_fallen_behind(recording: Recording) -> bool:
+    """Return whether chaosctl itself could not keep up. Whatever passes through it was then late too."""
+    return bool(events_of(recording, RateNotKept))
+
+
 def time_lost_ns(recording: Recording, start_ns: int, end_ns: int, min_delay_ns: float = 0) -> int:
     """Return how much of an interval was disturbed by delays that were longer than a timer and `min_delay_ns`."""
     delays: list[Delay] = []

@@ -34,11 +34,11 @@ from chaosctl.analysis.facts.run.node_lifetimes import downtimes_of, nodes_down_
 from chaosctl.analysis.facts.run.phases import fault_periods
 from chaosctl.analysis.facts.transactions.backlogs import is_backlog_draining
 from chaosctl.analysis.findings.advice import capacity_advice, load_key, short_timeouts_gap
-from chaosctl.analysis.findings.busy_machine import describe_busy_machine, time_lost_ns
+from chaosctl.analysis.findings.busy_machine import describe_busy_machine, has_fallen_behind, time_lost_ns
 from chaosctl.analysis.findings.inconclusive_reason import CoverageGap
 from chaosctl.analysis.findings.overload import OVERLOADED, describe_backlog, rate_advice
 from chaosctl.analysis.findings.result import Advice, CheckResult, Reason, Verdict
-from chaosctl.recording.event_types.runner import RateNotKept, ServerExited, ServerKilled, ServerStarted
+from chaosctl.recording.event_types.runner import ServerExited, ServerKilled, ServerStarted
 from chaosctl.recording.events import events_of
 from chaosctl.recording.files.verdict_document import Overdue
 from chaosctl.recording.recording import Recording
@@ -128,7 +128,7 @@ def decide_overdue(result: CheckResult, recording: Recording) -> CheckResult:
             reason = f"The system may need {needed}, but it had only {elapsed}."
             return replace(as_suspected(result, reason), more_time_s=more_time_s)
 
-        undisturbed_ns = elapsed_ns - _lost_to_machine_ns(recording, limit, checked_at_ns)
+        undisturbed_ns = elapsed_ns - lost_to_machine_ns(recording, limit.start_ns, checked_at_ns, limit.allowed_ns)
         if not (finding.despite_delays or limit.is_used_up_by(undisturbed_ns)):
             return suspected_on_busy_machine(result, recording)
     return result
@@ -217,15 +217,15 @@ def _servers_down(recording: Recording) -> set[str]:
     return {server for server, event in last_events.items() if not isinstance(event, ServerStarted)}
 
 
-def _lost_to_machine_ns(recording: Recording, limit: _TimeLimit, checked_at_ns: int) -> int:
-    """Return how much of the time since the start of a limit the system lost because the machine was busy.
+def lost_to_machine_ns(recording: Recording, start_ns: int, end_ns: int, allowed_ns: int) -> int:
+    """Return how much of an interval a system lost to a busy machine, while it had `allowed_ns` to do something.
 
     chaosctl knows the timeouts of a pattern, so each recorded delay matters. For other systems it ignores short ones.
     But if chaosctl itself fell behind, short delays add up, because each request passes through chaosctl several times.
     """
-    fell_behind = bool(events_of(recording, RateNotKept))
-    min_delay_ns = 0 if recording.info.subject_kind == "pattern" or fell_behind else MIN_DELAY_SHARE * limit.allowed_ns
-    return time_lost_ns(recording, limit.start_ns, checked_at_ns, min_delay_ns)
+    counts_every_delay = recording.info.subject_kind == "pattern" or has_fallen_behind(recording)
+    min_delay_ns = 0 if counts_every_delay else MIN_DELAY_SHARE * allowed_ns
+    return time_lost_ns(recording, start_ns, end_ns, min_delay_ns)
 
 
 # Suspected results, and their reasons.

@@ -59,7 +59,7 @@ def answer_of(run: StoredRun, *, names_all_damage: bool = False) -> str:
         measurement, *others = clauses_of_missed_limit(run, disturbed)
         clauses = [f"{measurement}, but that proves nothing", as_clause(disturbed.claim), *others]
     elif verdict.verdict is Verdict.UNKNOWN:
-        clauses = [as_clause(verdict.claim), "" if has_tested_nothing(run) else data_clause(run)]
+        clauses = [_unknown_clause(verdict), "" if has_tested_nothing(run) else data_clause(run)]
     elif verdict.verdict is Verdict.FAIL:
         failure, *others = _clauses_of_failure(run)
         if step_control_of(run):  # Its result takes the room of the other clauses.
@@ -73,6 +73,15 @@ def answer_of(run: StoredRun, *, names_all_damage: bool = False) -> str:
         clauses = [data_clause(run), clients_clause(run)]
     names = ("chaosctl", *run.recording.info.nodes)
     return printable(" ".join(f"{capitalized(clause, names)}." for clause in clauses if clause))
+
+
+def _unknown_clause(verdict: VerdictDocument) -> str:
+    """Return what is missing. A violation that a busy machine can explain must not read as a proven one."""
+    claim = as_clause(verdict.claim)
+    check = verdict.checks.get(verdict.cause)
+    if check and check.is_suspected and check.disturbance:
+        return f"{claim}, but a busy machine can explain that"
+    return claim
 
 
 def _clauses_of_failure(run: StoredRun) -> list[str]:

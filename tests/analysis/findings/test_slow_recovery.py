@@ -43,12 +43,15 @@ def service(events, **info):
     return RecordingBuilder(events, subject_kind="service", timeout=1, recovery=0, **info).call("read", 0, 5)
 
 
-def outage(machine, outcome="fail:net-timeout", took_ms=1000, symptom="fails", *, has_endpoints=False, **row):
-    """Return a run in which each read through n1 has ended like this, until the runner gave up."""
+def given_up(symptom):
     unserved = [{"node": "n1", "kind": "read", "error": "error", "is_required": True, "symptom": symptom}]
     times_ns = {"since_ns": 10_000 * MS, "until_ns": 14_000 * MS, "timeout_ns": 4000 * MS}
-    given_up = runner_event("not_recovered", 14_000, unserved=unserved, **times_ns)
-    run = service(MACHINES[machine] + given_up, has_endpoints=has_endpoints)
+    return runner_event("not_recovered", 14_000, unserved=unserved, **times_ns)
+
+
+def outage(machine, outcome="fail:net-timeout", took_ms=1000, symptom="fails", *, has_endpoints=False, **row):
+    """Return a run in which each read through n1 has ended like this, until the runner gave up."""
+    run = service(MACHINES[machine] + given_up(symptom), has_endpoints=has_endpoints)
     for start_ms in range(10_000, 14_000, 1000):
         run.call("read", start_ms, start_ms + took_ms, outcome, **row)
     return run
@@ -85,6 +88,21 @@ def test_an_exit_or_prompt_errors_fail_on_any_machine(machine):
         restart(machine, has_timed_out=True, more=runner_event("exited", 15_000, "n2", expected=False, status=1)),
     ]
     assert [run.check("progress").result for run in runs] == ["fail"] * len(runs)
+
+
+@pytest.mark.parametrize(
+    ("peers", "lateness", "verdict"),
+    [
+        (("n1", "n2"), rate_not_kept(30, 400), "unknown"),
+        (("n1", "n2"), "", "fail"),
+        ((), rate_not_kept(30, 400), "fail"),
+    ],
+)
+def test_prompt_errors_of_peers_prove_nothing_while_chaosctl_delays_their_messages(peers, lateness, verdict):
+    short_delays = machine_busy(*((start_ms, 60) for start_ms in range(10_000, 14_000, 150)))
+    run = service(IDLE + short_delays + lateness + given_up("fails"), peers=peers)
+    run.calls(10, "fail:temporarily-unavailable", from_ms=13_000)
+    assert run.check("progress").result == verdict
 
 
 def test_prompt_errors_fail_although_some_requests_time_out():

@@ -17,6 +17,7 @@ through n1 still time out then:
     none of these                                   overdue: it fails if the system had enough time to recover
 
 A service that keeps exiting, or promptly responds with errors, is *broken*, which no delay can explain.
+But peers talk through chaosctl. If it has fallen behind, their errors may only show that they could not elect a leader.
 """
 
 from itertools import takewhile
@@ -39,6 +40,7 @@ from chaosctl.analysis.findings.advice import (
     short_timeouts_gap,
     timeout_advice,
 )
+from chaosctl.analysis.findings.busy_machine import has_fallen_behind
 from chaosctl.analysis.findings.liveness import as_suspected, despite_delays, why_no_spare_capacity
 from chaosctl.analysis.findings.result import Advice, CheckResult, overdue, untested
 from chaosctl.analysis.findings.slow_recovery import answers_with_errors, delay_by_machine, suspected_for_delay
@@ -113,7 +115,8 @@ def find_outage(recording: Recording) -> CheckResult | None:
         # `recovery_timeout` is generous, so half of it is enough, even if a busy machine took the rest.
         needs_ns=outage.timeout_ns // 2,
     ).with_detail(restart)
-    if is_broken:
+    has_late_peers = bool(recording.info.service.peers) and has_fallen_behind(recording)
+    if is_broken and not has_late_peers:
         finding = despite_delays(finding)
     # A slow recovery shows as errors or silence ("fails"), or as an election that goes on ("unsettled"). A node that
     # keeps refusing or exiting gets no advice to wait.
