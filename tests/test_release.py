@@ -36,7 +36,7 @@ def test_workflows_call_targets_of_the_makefile():
     assert {"test", "conformance", "release-check", "site"} <= set(called) <= TARGETS
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_the_workflow_of_a_release_runs_every_step_of_its_check():
     steps = subprocess.check_output([sys.executable, "-m", "tests.release_check", "--list"], cwd=ROOT, text=True)
     assert set(re.findall(r"- ONLY=(\S+)", WORKFLOWS)) == set(re.findall(r"^[a-z-]+", steps, re.MULTILINE))

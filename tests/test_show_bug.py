@@ -81,6 +81,7 @@ def interrupt(process, once_there_is):
         os.killpg(process.pid, 0)
 
 
+@pytest.mark.conformance
 def test_a_found_bug_is_a_success_that_writes_only_what_git_ignores():
     before = set(Path().rglob("*"))
     exit_code, output = finish(start("store"))
@@ -113,6 +114,7 @@ def test_a_search_that_misses_the_bug_fails(file, old, new):
     assert "did not show" in output
 
 
+@pytest.mark.rows(ci=1)
 @pytest.mark.parametrize(
     ("script", "name", "hint"),
     [

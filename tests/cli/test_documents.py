@@ -48,7 +48,7 @@ def test_output_matches_the_schema(definition, command, run_json):
     assert schema_errors(definition, run_json(*command.split())) == []
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_replay_and_shrink_match_the_schema(run_json):
     run_json("run", "--simulate", "paxos/no-accept-quorum", "--json")
     run = "paxos-no-accept-quorum"

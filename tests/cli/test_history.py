@@ -133,7 +133,7 @@ def test_a_changed_log_takes_the_pass_from_the_newest_run_as_in_its_report():
     assert [(row["verdict"], row["caveat"]) for row in rows()] == [("pass", "missing-logs"), ("error", "damaged")]
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_many_runs_fit_on_one_screen_which_keeps_the_one_failure_and_the_commit_of_a_shift():
     good, bad = run_on(0), run_on(50, TOO_SLOW)
     for day in range(100):

@@ -123,6 +123,7 @@ def test_pattern_lists_its_triggers():
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=slice(0, None, 3))
 @pytest.mark.parametrize(
     ("term", "experiment"),
     [

@@ -109,6 +109,7 @@ def test_several_runs_are_read_once_for_the_same_files_as_report_writes(reads):
     assert contents[0] == contents[1]
 
 
+@pytest.mark.conformance
 @pytest.mark.usefixtures("reads")
 def test_a_page_that_cannot_be_written_does_not_stop_the_junit_file():
     write({f"{name}.toml": EXPERIMENT.format(pattern="paxos") for name in ("a", "b")})

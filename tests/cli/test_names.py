@@ -41,7 +41,7 @@ def test_runs_of_a_built_in_experiment_are_saved_under_its_name():
         assert tables_of(name)["name"] == name.replace("/", "-")
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_commands_agree_on_the_name_of_a_pattern():
     for command in ("validate", "run --simulate", "report", "check"):
         assert "paxos-no-fault" in chaosctl(*command.split(), "paxos"), command

@@ -69,6 +69,7 @@ def ctrl_c_in_repeats(monkeypatch):
         monkeypatch.setattr(module, "simulate_once", lambda _plan: signal.raise_signal(signal.SIGINT))
 
 
+@pytest.mark.rows(ci=slice(0, None, 3))
 @pytest.mark.parametrize("name", FILES)
 @pytest.mark.parametrize("end", ["ctrl-c", "budget"])
 def test_without_its_repeats_a_run_keeps_its_verdict_and_claims_nothing(name, end, monkeypatch, request):
@@ -119,6 +120,7 @@ def test_ctrl_c_just_after_the_repeats_keeps_the_screen(monkeypatch):
     assert "FAIL" in result.stdout
 
 
+@pytest.mark.rows(ci=1)
 @pytest.mark.parametrize(("name", "file"), [("two-faults", "controls.json"), ("needs-a-seed", "deciding.json")])
 def test_the_number_of_workers_changes_nothing(name, file, monkeypatch):
     run(name)
@@ -145,6 +147,7 @@ main()
 """
 
 
+@pytest.mark.conformance
 @pytest.mark.processes
 @pytest.mark.skipif(sys.platform != "linux", reason="only forks inherit the endless repeats")
 def test_a_terminal_shows_the_verdict_first_and_ctrl_c_leaves_no_worker():

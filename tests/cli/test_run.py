@@ -91,7 +91,7 @@ def test_invalid_file_exits_2_before_anything_starts(program):
     assert [path.name for path in (program.folder / "results").iterdir()] == [LAST_COMMAND_FILE]
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_failed_start_exits_3_with_the_nodes_stderr(program):
     result = program.run("run", program.write(echo_experiment("die-at-init")))
     assert (result.returncode, result.stdout) == (3, "")
@@ -116,7 +116,7 @@ def test_non_executable_program_is_an_input_error(program):
     assert "chmod +x" in result.stderr
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_all_experiments_run_and_the_worst_verdict_counts(program):
     files = [
         program.write(echo_experiment(behaviour), f"{behaviour}.toml")
@@ -130,7 +130,7 @@ def test_all_experiments_run_and_the_worst_verdict_counts(program):
 # Output to a pipe and to a terminal.
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_json_agrees_across_commands(program):
     file = program.write(echo_experiment("wrong"))
     run_document = json.loads(program.run("run", "--json", "--all", file).stdout)
@@ -160,7 +160,7 @@ def test_terminal_gets_colours_unless_disabled(program, environment, coloured):
     assert bool(COLOUR_ESCAPE.search(output)) is coloured
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_live_display_shows_leader_and_partitions(program):
     """A slow machine only takes longer: any node may serve alone, and the run lasts until every line was shown."""
     lines = (

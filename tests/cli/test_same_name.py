@@ -37,6 +37,7 @@ def index_counts():
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=1)
 @pytest.mark.parametrize("in_one_command", [True, False])
 def test_every_report_shows_the_failure_of_the_earlier_file(in_one_command):
     files = [write("bad/ask.toml", UNNAMED + TOO_SLOW), write("good/ask.toml", UNNAMED)]

@@ -25,6 +25,7 @@ def sweep(text, file="good.toml"):
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=slice(0, None, 3))
 @pytest.mark.parametrize("name", ["", "good", "results/good/sweep"])
 @pytest.mark.parametrize("has_failed_before", [False, True])
 def test_a_sweep_that_passed_is_found_in_every_format(name, has_failed_before):

@@ -39,7 +39,7 @@ def problems_by_suite(file):
     return {suite.get("name"): (int(suite.get("failures")), int(suite.get("errors"))) for suite in suites}
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_only_a_surprise_gets_its_report_and_ci_gets_one_file(run_folder):
     result = run_folder("--junit", "out/junit.xml", "--html", "--results", "it's a folder")
     assert result.exit_code == 1
@@ -51,6 +51,7 @@ def test_only_a_surprise_gets_its_report_and_ci_gets_one_file(run_folder):
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=slice(0, None, 3))
 @pytest.mark.parametrize(
     ("options", "names", "exit_code"),
     [

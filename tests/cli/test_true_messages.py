@@ -41,6 +41,7 @@ def ctrl_c(monkeypatch):
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=1)
 @pytest.mark.usefixtures("ctrl_c")
 @pytest.mark.parametrize(
     "expect",

@@ -210,7 +210,7 @@ def test_open_file_limit_is_reported(files, nodes, tmp_path):
     assert result.stderr.startswith(f"Too many open files: {files} are allowed.")
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_closed_pipe_keeps_the_exit_code(tmp_path):
     (tmp_path / "ask.toml").write_text(SHORT_PAXOS)
     reader, writer = os.pipe()

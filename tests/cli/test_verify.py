@@ -69,7 +69,7 @@ def test_too_little_memory_gives_no_verdict():
     assert "--memory" in stdout_of("verify tcc.toml --memory 1MB", ExitCode.UNKNOWN)
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_counterexample_is_a_run_without_metrics():
     Path("tcc.toml").write_text(TINY_TCC + 'system.broken = "unlogged-decision"\n')
 
@@ -121,6 +121,7 @@ def test_report_draws_every_step_and_no_lost_message():
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=1)
 @pytest.mark.parametrize(
     ("claim", "exit_code"),
     [("", ExitCode.REGRESSED), ('tolerates=("loss",)', ExitCode.UNKNOWN)],
@@ -157,7 +158,7 @@ def test_bad_input_says_what_to_do(arguments, advice):
         run_chaosctl(f"verify {arguments}")
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_log_shows_progress_and_sigterm_prints_what_is_known():
     Path("tcc.toml").write_text('system.pattern = "tcc"')
     program = "from chaosctl.cli import main, progress; progress.LOG_INTERVAL_S = 0; main()"

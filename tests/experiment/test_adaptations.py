@@ -75,6 +75,7 @@ def lines_that_it_needs(text):
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=1)
 @pytest.mark.parametrize(("limit", "verdict"), [("950ms", "fail"), ("1400ms", "fail"), ("1600ms", "pass")])
 def test_a_limit_on_latency_needs_a_timeout_that_can_measure_it(simulate, limit, verdict):
     """The only server is paused for 1.5 s, and its peers give up a request after 0.9 s by default."""
@@ -103,6 +104,7 @@ def test_a_threshold_and_the_lines_that_it_needs_never_change_the_history(patter
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=1)
 @pytest.mark.parametrize(
     ("pattern", "fault", "threshold", "rest", "rejected_from_ms"),
     [
@@ -160,6 +162,7 @@ CRASH = '{ kind = "crash", target = "n2", at = "2s", %s }'
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=slice(0, None, 3))
 @pytest.mark.parametrize(
     ("text", "adapted"),
     [
@@ -208,6 +211,7 @@ def questions():
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=1)
 @pytest.mark.parametrize(("disk", "hits_decision"), [("keep", True), ("wipe", False), ("lose-tail", False)])
 def test_paxos_names_the_untested_question(questions, disk, hits_decision):
     assert len(set(questions)) == 2

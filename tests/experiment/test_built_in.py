@@ -25,13 +25,13 @@ def experiments():
     }
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_every_experiment_has_a_description(experiments):
     for name, experiment in experiments.items():
         assert len(experiment.description) > MIN_DESCRIPTION_CHARS, name
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_every_experiment_is_the_same_after_dump_and_load(experiments):
     for name, experiment in experiments.items():
         assert load(dump(experiment), catalogue()) == experiment, name

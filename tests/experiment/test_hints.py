@@ -128,6 +128,7 @@ def test_an_override_in_the_wrong_table_gets_the_whole_key():
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=slice(0, None, 3))
 @pytest.mark.parametrize("name", FILES)
 @pytest.mark.parametrize("value", ["zzz", 99, [1], {"zzz": 1}], ids=toml_text)
 def test_a_wrong_value_gives_no_error_at_a_key_that_the_file_lacks(name, value):

@@ -143,7 +143,7 @@ def test_errors_are_in_file_order(catalogue):
     assert [error.line for error in find_errors(text, catalogue)] == [3, 4, 5]
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_errors_beyond_the_limit_are_only_counted(catalogue):
     unknown_keys = [f"nonsense_{number} = 1" for number in range(5000)]
 

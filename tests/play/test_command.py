@@ -41,7 +41,7 @@ def status_of(player, *request):
     return 200
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_nobody_else_can_play():
     with playing("raft", "--set", "workload.rate=10") as player:
         player.wait_until_served()

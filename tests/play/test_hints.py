@@ -82,7 +82,7 @@ def test_a_game_pauses_once_in_the_millisecond_in_which_its_challenge_is_met():
         assert not engine.is_paused
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_automatic_failover_does_without_the_players_promotion():
     with simulating("leader-workers") as engine:
         go_to(engine, 2000)

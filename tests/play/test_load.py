@@ -52,7 +52,7 @@ def play_an_outage(engine):
     engine.move(PlayerCommand("heal"))
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_a_paused_frame_is_exact():
     with simulating("single", "workload.rate=20") as engine:
         play_an_outage(engine)
@@ -73,6 +73,7 @@ def test_the_work_of_a_frame_does_not_grow_with_the_game_and_a_paused_frame_is_e
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=1)
 @pytest.mark.parametrize("experiment", ["single", "split-brain/no-quorum"])
 def test_one_simulation_gives_the_picture_after_a_fault_and_the_verdict_of_the_saved_file(monkeypatch, experiment):
     host, had_verdict = simulated.host_simulation_in_memory, []

@@ -68,7 +68,7 @@ def test_after_a_crash_of_the_leader_another_node_leads_and_undo_takes_that_back
         wait_for(lambda: float(page.wait_for_text("#clock", r"([\d.]+) s")[1]) < stopped_s)
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_a_split_brain_shows_its_loss_and_becomes_a_red_test(browser):
     with playing("split-brain/no-quorum") as player:
         page = Page(browser, player)

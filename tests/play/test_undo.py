@@ -135,7 +135,7 @@ def test_the_design_that_is_shown_is_saved(pattern):
     assert tomllib.loads(engine.game.file.path.read_text())["system"]["pattern"] == shown.pattern
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_no_verdict_is_shown_for_moves_that_the_player_has_gone_back_before():
     with simulating("split-brain") as engine:
         go_to(engine, 2000)

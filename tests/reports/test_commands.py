@@ -26,6 +26,7 @@ def assert_suggestion_keeps_the_folder(command):
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=1)
 @pytest.mark.parametrize(
     "command",
     [

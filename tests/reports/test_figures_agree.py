@@ -185,6 +185,7 @@ def test_an_outage_that_never_ended_has_no_time_of_its_end(store):
     assert re.findall(rf"≥ {TIME}, from {TIME}( to {TIME})?", html) == [("1.90 s", "1.000 s", "", "")]
 
 
+@pytest.mark.conformance
 def test_a_range_that_a_rare_kind_of_request_widens_names_that_kind(simulated):
     run = simulated("""
         seed = 9
@@ -208,6 +209,7 @@ def test_lost_writes_that_are_not_proven_have_their_stored_bounds(simulated):
     assert any(str(lost.extra["at_most"]) in note for note in table.notes if "lost-writes" in note)
 
 
+@pytest.mark.conformance
 def test_an_outage_of_reads_and_writes_names_neither(simulated):
     run = simulated("""
         seed = 1

@@ -86,7 +86,7 @@ def test_a_follower_that_refuses_for_a_silent_leader_names_its_timer(simulate, p
     assert "request_timeout" in {reason.option for reason in failure_reasons(recording, "all")}
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_every_report_names_the_timer_that_the_file_never_mentions(simulated):
     run = simulated(SLOW_LEADER)
     assert document.as_json(run)["unserved"]["all"][0]["option"] == "request_timeout"

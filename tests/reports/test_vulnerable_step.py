@@ -70,6 +70,7 @@ def test_a_fault_shows_the_cost_or_gets_advice_that_does(simulate, pattern, faul
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=slice(0, None, 3))
 @pytest.mark.parametrize("fault", ["crash-n1", "pause-n1", "isolate-n1", "crash-all"])
 @pytest.mark.parametrize("pattern", METRICS)
 def test_a_fault_after_the_only_transfer_is_aimed_at_it(simulate, pattern, fault):

@@ -10,6 +10,7 @@ from tests.conftest import plan_of
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=1)
 @pytest.mark.parametrize("pattern", ["raft", "two-phase-commit", "eventual"])
 def test_the_result_of_a_simulation_keeps_none_of_its_nodes_alive(pattern):
     plan = plan_of(f'duration = "500ms"\nsystem = {{ pattern = "{pattern}" }}', 1)

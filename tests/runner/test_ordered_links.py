@@ -133,7 +133,7 @@ def test_only_an_ordered_link_keeps_its_order_and_it_loses_no_more(simulate, set
     assert len(ordered) in counts
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.processes
 def test_real_processes_keep_the_order_only_if_asked(on_processes):
     settings = [RANDOM_LATENCY, faults(HOLD_ODD)]
@@ -171,7 +171,7 @@ def test_links_stay_ordered_when_shrinking_replaces_the_jitter():
     assert (network.jitter, network.ordered) == (None, True)
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_jitter_costs_raft_at_most_its_longest_round_trip_unless_it_reorders(simulate):
     """A write takes 1 ms to the leader, 35 to 45 ms to a follower, as much back, and 1 ms to the client."""
     text = """

@@ -30,7 +30,7 @@ def test_every_pattern_passes_on_a_slow_network_with_its_defaults(pattern, simul
     assert simulate(on_slow_network(pattern)).verdict == "pass"
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_the_suggested_timeouts_work(simulate, tmp_path):
     text = on_slow_network("raft-election")
     short_timeouts = [
@@ -156,7 +156,7 @@ def test_a_correct_pattern_passes_on_slow_links(simulate):
     assert simulate(with_links('from = "acceptor", to = "acceptor", latency = "130ms"')).verdict == "pass"
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_a_slow_type_of_message_leads_to_advice_that_works_and_to_no_failure(simulate):
     text = with_links('message = "promise", latency = "250ms"')
 

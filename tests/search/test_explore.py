@@ -80,7 +80,7 @@ def test_seeds_fix_the_work_and_a_pass_counts_the_untried_single_faults(workers)
     assert document["untried_single_faults"] == len(single_faults(plan_of(workers.jobs[0]))) - 3
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_each_point_and_type_of_message_gets_a_fault_before_any_gets_a_second(workers):
     workers.verdict_of = lambda _job: "pass"
     Path("short.toml").write_text('system.pattern = "tcc"\nduration = "400ms"')
@@ -94,7 +94,7 @@ def test_each_point_and_type_of_message_gets_a_fault_before_any_gets_a_second(wo
     assert (False, "cancel") in set(first_round) - usual_steps, "only a contended load has rejections"
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_a_failure_under_the_contended_load_is_repeated_with_that_load(workers, tmp_path):
     workers.verdict_of = lambda job: "fail" if job.schedule and job.seed == 1 else "pass"
     plan = make_plan(load('system.pattern = "tcc"\nduration = "200ms"', catalogue()), seed=0)
@@ -217,7 +217,7 @@ def test_crash_during_stalled_commit_reports_no_commit():
 # When it fails.
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_it_stops_at_the_first_failure_and_leaves_a_file_that_repeats_it():
     document = explore(f"{SCRIPTED} --set system.broken=log-after-send")
     assert (document["failed"], document["exit_code"]) == (1, 1)
@@ -340,6 +340,7 @@ def test_the_python_function_searches_a_pattern_as_the_command_does(broken, verd
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=1)
 @pytest.mark.parametrize(
     ("pattern", "seed"),
     [("raft", 381), ("eventual", 369)],

@@ -51,7 +51,7 @@ def test_written_faults_repeat_the_run_to_the_nanosecond(system, count):
         assert steps(from_file(run)) == steps(run.recording)
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_node_is_cut_off_as_it_sends_and_only_by_faults_that_the_pattern_tolerates():
     caught_count = 0
     for run in moving_partitions(echo_file('tolerates=("partition",)'), 5):

@@ -33,7 +33,7 @@ def test_a_replay_of_a_swarm_run_is_identical(name, tmp_path):
     assert replay(run.folder).divergence is None
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_a_changed_row_is_named_with_its_file_and_line(run_folder):
     changed = change_line(run_folder / MESSAGES_FILE, 7, "id", "99")
     divergence = replay(run_folder).divergence
@@ -41,14 +41,14 @@ def test_a_changed_row_is_named_with_its_file_and_line(run_folder):
     assert divergence.replayed != changed
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_earliest_divergence_is_reported(run_folder):
     change_line(run_folder / EVENTS_FILE, 30, "node", '"n9"')
     change_line(run_folder / MESSAGES_FILE, 3, "id", "99")
     assert replay(run_folder).divergence.file == MESSAGES_FILE
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_a_truncated_recording_diverges_at_its_end(run_folder):
     lines = read_log(run_folder / EVENTS_FILE).splitlines(keepends=True)
     write_log(run_folder / EVENTS_FILE, b"".join(lines[:-1]))
@@ -56,7 +56,7 @@ def test_a_truncated_recording_diverges_at_its_end(run_folder):
     assert (divergence.line, divergence.recorded) == (len(lines), "end of file")
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_version_change_is_reported(run_folder):
     change_line(run_folder / MESSAGES_FILE, 7, "id", "99")
     change_run_json(run_folder, versions={"source": "0123"}, complete=False)
@@ -65,7 +65,7 @@ def test_version_change_is_reported(run_folder):
     assert reasons[-1] == "the recorded run did not finish"
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_same_code_suggests_nondeterminism(run_folder):
     change_line(run_folder / MESSAGES_FILE, 7, "id", "99")
     assert "something is nondeterministic" in replay(run_folder).reasons[0]
@@ -82,7 +82,7 @@ def test_a_folder_that_holds_no_run_is_refused(tmp_path):
         replay(tmp_path)
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_a_replay_does_not_modify_the_recording(run_folder):
     before = {path: path.read_bytes() for path in run_folder.rglob("*") if path.is_file()}
     replay(run_folder)

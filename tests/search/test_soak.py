@@ -109,7 +109,7 @@ def test_restarted_primary_refuses_no_copy_of_a_write_that_it_has_done(simulate)
     assert simulate(text).verdict == "pass"
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_task_in_a_backlog_that_still_shrinks_is_not_lost():
     """One worker does 50 tasks per second, and gets 300 in 2 s. `explore` waits until it has done them."""
     text = """

@@ -45,7 +45,7 @@ def test_pass_names_what_never_occurred_and_gives_no_failure_rate():
     assert document["rate_below"] is None
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_without_a_claim_only_a_minority_ever_crashes():
     counts = set()
     for experiment in draws(echo_file()):
@@ -79,7 +79,7 @@ def test_misspelt_claim_or_offer_is_an_error(keywords, word):
         draws(echo_file(keywords))
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_seeds_vary_what_the_file_leaves_open_and_nothing_that_it_sets():
     text = echo_file('swarm={"disk.sync": ["1ms", "3ms"]}')
     assert {each.system.nodes for each in draws(text)} == {3, 4, 5}
@@ -117,7 +117,7 @@ def test_offers_follow_what_the_file_lets_a_seed_choose():
     assert all(each.workload.timeout > 10 * 0.6 for each in experiments)  # Ten round trips.
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_seeds_with_few_operations_write_before_they_read_and_reach_the_recovered_system():
     text = 'system.pattern = "quorum-register"\nworkload = { rate = 2, burst = 1, options = { reads = 0.999 } }'
     for experiment in draws(text, seeds=6):

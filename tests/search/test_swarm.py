@@ -100,7 +100,7 @@ def test_every_variation_of_a_rolling_restart_can_be_loaded(start):
         assert load(dump(drawn), catalogue()).faults == drawn.faults, seed
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_seeds_draw_different_subsets_of_the_faults():
     subsets = set()
     for faults in draw_schedules():
@@ -155,7 +155,7 @@ def test_some_seeds_hit_one_node_with_all_their_faults():
     assert len(targets_of_all_seeds) > 2
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_some_faults_begin_soon_after_another():
     gaps_s = []
     for faults in draw_schedules():
@@ -166,7 +166,7 @@ def test_some_faults_begin_soon_after_another():
     assert short_gaps > len(gaps_s) / 4
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_some_repeats_wait_for_the_end():
     repeated_crash = """
 [[faults]]
@@ -198,7 +198,7 @@ CHOICES = """
 """
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_overrides_beat_swarm_choices():
     def chosen(*overrides):
         experiment = load(EXPERIMENT + CHOICES, catalogue(), overrides=overrides)
@@ -218,7 +218,7 @@ def test_invalid_choice_is_refused_early():
     assert '"system.options.prevote" = [true, false]' in message
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_incompatible_choices_are_not_combined():
     choices = """
 [swarm]
@@ -284,7 +284,7 @@ duration = "100ms"
     assert {fault.after for fault in second_after_first} == {"first"}
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_only_swarms_ignore_ineffective_faults():
     assert "had no effect" in run_seed(SeedJob(EXPERIMENT, 1)).why
     drawn = run_seed(SeedJob(EXPERIMENT, 1, swarm=True))
@@ -292,7 +292,7 @@ def test_only_swarms_ignore_ineffective_faults():
     assert run_seed(SeedJob(NO_FAULTS + INEFFECTIVE_LOSS, 1, swarm=True)).verdict == "unknown"
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_some_crashes_wait_for_a_point():
     crashes = draw_faults("crash")
     waiting = [crash for crash in crashes if crash.when is not None]
@@ -339,7 +339,7 @@ def test_a_workload_declares_only_valid_values_for_contention(kind):
             assert getattr(msgspec.convert({name: value}, options), name) == value
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_some_seeds_have_hot_keys_and_little_money_and_bursts_at_once():
     experiment = load('system.pattern = "tcc"', catalogue())
     drawn = [draw_plan(experiment, seed).experiment for seed in range(30)]

@@ -308,6 +308,7 @@ def test_a_quantile_that_an_unended_outage_may_raise_is_a_lower_bound(passing_ex
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=1)
 @pytest.mark.parametrize("pattern", ["raft", "two-phase-commit"])
 def test_a_seed_keeps_no_messages_between_nodes_and_still_has_the_results_of_its_run(pattern):
     text = f"""

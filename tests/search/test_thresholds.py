@@ -53,6 +53,7 @@ def json_of(line):
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=1)
 @pytest.mark.parametrize(("sign", "worst_of"), [(">=", min), ("<=", max)])
 def test_a_sweep_shows_the_worst_seed_of_a_threshold_whether_it_passes_or_fails(sign, worst_of):
     write(OUTAGE)
@@ -115,7 +116,7 @@ def test_a_sweep_without_a_verdict_leaves_no_green_junit_file(problem, monkeypat
 # explore.
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_explore_fails_a_threshold_that_forbids_damage_and_leaves_a_file_that_repeats_it():
     write(CONFLICT, "availability >= 1% during faults", "lost-writes <= 5", "stale-reads == 0")
     document = json_of("explore e.toml --seeds 1")
@@ -126,6 +127,7 @@ def test_explore_fails_a_threshold_that_forbids_damage_and_leaves_a_file_that_re
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=slice(0, None, 3))
 @pytest.mark.parametrize(
     ("threshold", "is_tried"),
     [
@@ -145,7 +147,7 @@ def test_explore_applies_or_lists_each_threshold(threshold, is_tried):
     assert line.startswith("✓") == is_tried
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_a_loss_that_the_file_accepts_does_not_fail_explore():
     write(CONFLICT)
     [failure] = json_of("explore e.toml --seeds 1")["groups"]

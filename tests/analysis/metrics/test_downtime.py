@@ -95,6 +95,7 @@ def test_every_client_measures_the_planted_outage(simulate, name, rate, timeout)
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=1)
 @pytest.mark.parametrize(
     ("name", "clients", "limit", "verdict"),
     [

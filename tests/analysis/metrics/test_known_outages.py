@@ -245,6 +245,7 @@ def seeded_load(draw):
     return Load(40, draw.choice(["even", "poisson"]), weights, nodes=draw.choice([1, 3]), seed=draw.randrange(10**6))
 
 
+@pytest.mark.rows(ci=slice(0, None, 3))
 @pytest.mark.parametrize("ratio", [0.05, 0.25, 0.5, 0.75])
 def test_scattered_errors_slow_successes_and_a_dead_shard_are_no_outage(ratio):
     mistaken = []

@@ -31,6 +31,7 @@ RUNS = [
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=slice(0, None, 3))
 @pytest.mark.parametrize(("pattern", "faults", "network"), RUNS)
 def test_the_script_of_the_docs_recounts_a_run(pattern, faults, network, tmp_path):
     file = tmp_path / "e.toml"

@@ -21,6 +21,7 @@ expect.thresholds = [
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=slice(0, None, 3))
 @pytest.mark.parametrize(
     ("fault", "most", "result"),
     [

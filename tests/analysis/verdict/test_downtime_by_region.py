@@ -19,6 +19,7 @@ def split(threshold, regions='["east", "west"]', reads=0.5):
     """
 
 
+@pytest.mark.rows(ci=slice(0, None, 3))
 @pytest.mark.parametrize(
     ("threshold", "result"),
     [

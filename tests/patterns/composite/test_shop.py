@@ -38,6 +38,7 @@ def test_replicated_shop_stays_available(simulate):
     assert run.metric("convergence-time") < SETTLED_S
 
 
+@pytest.mark.conformance
 def test_frequent_refresh_reduces_stale_reads(simulate):
     rare = simulate("orders/no-fault", overrides=['system.options.refresh_interval="200ms"'])
     often = simulate("orders/no-fault", overrides=['system.options.refresh_interval="10ms"'])

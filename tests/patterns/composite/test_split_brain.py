@@ -63,6 +63,7 @@ def test_evidence_names_the_lost_writes(simulate):
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=1)
 @pytest.mark.parametrize("case", CASES[1:])
 def test_no_side_works_without_a_majority(case, simulate):
     assert simulate(f"split-brain/{case}majority-quorum", seed=2).metric("availability", phase="faults") < 0.2

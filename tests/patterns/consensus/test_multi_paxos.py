@@ -101,7 +101,7 @@ def test_non_overlapping_quorums_are_rejected(simulate):
         simulate("multi-paxos/no-fault", overrides=["system.options.accept_quorum=2"])
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_stalled_proposal_is_not_sent_under_a_later_ballot(simulate):
     run = simulate(STALLED_LEADER)
     assert run.verdict == "pass", run.why

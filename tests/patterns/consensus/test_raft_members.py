@@ -62,7 +62,7 @@ def test_a_node_that_cannot_catch_up_gets_no_vote_and_the_run_says_so(operate):
     assert not run.events("members_committed")
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_a_handover_under_load_needs_no_timeout(operate):
     run = operate(campaign("n3", "1s"), overrides=["workload.rate=400", "system.options.election_timeout_min=1s"])
     assert [event["node"] for event in run.events("became_leader")] == ["n1", "n3"]

@@ -164,7 +164,7 @@ def test_lagging_backup_catches_up_after_a_fault(fault, simulate):
     assert not run.events("discarded")
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_automatic_failover_gives_two_leaders_in_a_partition(simulate):
     split = simulate("primary-backup/automatic-partition")
     crashed = simulate("primary-backup/automatic-crash")

@@ -6,7 +6,7 @@ The options n, r and w are the number of replicas of a key, and how many must an
 import pytest
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_eventual_store_is_available_but_stale(simulate):
     run = simulate("cap/eventual")
     assert run.as_expected
@@ -18,7 +18,7 @@ def test_eventual_store_is_available_but_stale(simulate):
     assert run.metric("convergence-time", phase="after") < 0.5
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_eventual_store_with_exact_clocks_is_as_stale_but_loses_nothing(simulate):
     run = simulate("cap/eventual", overrides=["system.options.timestamps=wall"])
     assert run.violated == {"linearizable"}
@@ -55,14 +55,14 @@ def test_slow_clock_breaks_wall_stamps_but_not_lamport_stamps(simulate):
     assert lamport.metric("stale-reads", phase="faults") == 0
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_r1_w1_is_not_linearizable(simulate):
     run = simulate("quorum-register/r1-w1")
     assert run.violated == {"linearizable"}
     assert simulate("quorum-register/r1-w1", overrides=["system.options.w=3"]).metric("stale-reads") == 0
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_replication_factor_two_stores_each_key_on_two_nodes(simulate):
     sizes = [f"system.options.{name}=2" for name in ("n", "r", "w")]
     run = simulate("eventual/no-fault", overrides=[*sizes, "system.options.timestamps=wall"])
@@ -75,6 +75,7 @@ def test_replication_factor_two_stores_each_key_on_two_nodes(simulate):
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=1)
 @pytest.mark.parametrize(
     ("experiment", "roles"),
     [

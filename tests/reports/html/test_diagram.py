@@ -84,6 +84,7 @@ def test_first_screen_has_the_failed_check_and_steps_through_a_transaction(open_
     assert not texts(browser, ".later")
 
 
+@pytest.mark.conformance
 def test_the_page_opens_with_the_answer_of_the_terminal(open_page, simulated):
     run = simulated("split-brain/majority-quorum")
     assert screen_of(run).answer in open_page(run).find_element(By.TAG_NAME, "body").text
@@ -247,6 +248,7 @@ def test_keys_act_only_on_a_diagram_with_the_focus_and_no_redraw_loses_it(open_p
         wait_until(lambda: has_focus(".stepper .wide"))
 
 
+@pytest.mark.conformance
 def test_hiding_heartbeats_keeps_replication_and_showing_them_keeps_open_folds(open_page, simulated):
     browser = open_page(simulated("raft/crash"))
     lines = browser.find_elements(By.CSS_SELECTOR, "[data-time]")

@@ -33,7 +33,7 @@ def _laptop_screen(browser):
     browser.execute_cdp_cmd("Emulation.clearDeviceMetricsOverride", {})
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.usefixtures("_laptop_screen")
 def test_a_split_brain_is_told_without_scrolling(open_page, simulated):
     browser = open_page(simulated("split-brain/no-quorum"))

@@ -96,6 +96,7 @@ def test_the_first_entries_are_drawn_even_if_the_page_has_no_room_for_their_time
         wait_until(lambda number=number: texts(browser, ".is-arrow, .fold") == [f"add {number}", f"ok: {number}"])
 
 
+@pytest.mark.conformance
 def test_an_entry_outside_the_log_has_the_same_messages_as_within_it(open_page, simulated, monkeypatch):
     monkeypatch.setattr(harms, "MAX_DRAWN", 5)
     drawings = []

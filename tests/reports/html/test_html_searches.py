@@ -129,6 +129,7 @@ def test_exploration_says_what_it_has_tried(open_page_of):
     assert "single fault" in browser.find_element(By.CSS_SELECTOR, "table.gate").text
 
 
+@pytest.mark.conformance
 def test_each_cell_of_a_review_opens_its_run_even_on_a_phone(open_page_of):
     browser = open_page_of("compare", experiment=REVIEW)
     phone = {"width": 390, "height": 800, "deviceScaleFactor": 1, "mobile": False}

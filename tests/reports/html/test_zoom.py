@@ -159,6 +159,7 @@ def test_a_lost_write_has_a_mark_that_names_it_and_leads_to_its_messages_or_thei
     assert "3800" in wait_until(lambda: page.find_element(By.CSS_SELECTOR, ".stepper .title").text)
 
 
+@pytest.mark.conformance
 def test_a_click_into_a_hollow_mark_draws_a_stale_read_and_not_the_point_beneath(open_page, simulated):
     browser = open_page(simulated("cap/eventual"))
     move_mouse(browser, middle_of(boxes(browser, ".latency-plot .stale-reads use")[-1]))

@@ -33,7 +33,7 @@ class Seats:
 # The verdict and the gate.
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_an_availability_with_two_bounds_is_shown_as_a_range(simulated):
     """The pause ends before a healthy request could, so the run gives no exact value."""
     run = simulated("""
@@ -154,6 +154,7 @@ def test_a_damage_without_a_number_is_bad_input(simulated):
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=1)
 @pytest.mark.parametrize(
     "system",
     [
@@ -172,6 +173,7 @@ def test_a_backlog_that_still_drains_is_no_loss(simulated, system):
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=slice(0, None, 3))
 @pytest.mark.parametrize(
     ("system", "group", "verdict", "has_majority"),
     [
@@ -259,7 +261,7 @@ def test_an_outage_has_all_faults_that_began_together_and_no_earlier_one(simulat
     assert sorted(fault.row.kind for fault in faults_behind_downtime(run.recording)) == ["crash", "disk"]
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_a_threshold_on_lost_writes_blames_the_fault_that_lost_them(proven):
     run = proven(f"""{SHORT}
         system = {{ pattern = "eventual", nodes = 3 }}

@@ -28,6 +28,7 @@ def run(simulated):
     return read_run(simulated(EXPERIMENT).folder)
 
 
+@pytest.mark.conformance
 def test_a_busy_excerpt_traces_less_and_still_shows_the_failover(run, monkeypatch):
     whole = excerpt_of_first_fault(run.recording)
     monkeypatch.setattr(logs, "MAX_TRACED_CALLS", 100)

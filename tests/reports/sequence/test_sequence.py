@@ -230,7 +230,7 @@ def test_no_row_belongs_to_another_operation(simulated):
     assert rows_as_text(simulated("outbox/sender-crash"))[-2:] == ["n3 commits", "n3>n1 delivered"]
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_failure_without_a_fault_shows_only_the_operations_of_its_evidence(simulated):
     """A stale read needs two: the write, and the read that missed it."""
     requests = [line for line in rows_as_text(simulated("quorum-register/r1-w1")) if line.startswith("client>")]

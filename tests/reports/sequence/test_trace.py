@@ -151,7 +151,7 @@ def test_shrink_ends_with_a_trace_without_the_work_for_the_healthy_load():
     assert len({word for word in trace.split() if word.startswith("gid=")}) == 1
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_the_size_of_a_shrunk_run_is_the_number_of_requests_that_its_screen_counts():
     text = """
     name = "late"
@@ -196,7 +196,7 @@ def _words_of(row):
     return {row.type, *(f"{key}={numbers[key]}" for key in keys)}
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_a_loss_by_design_is_no_regression_test():
     text = """
     duration = "500ms"

@@ -130,7 +130,7 @@ def test_a_correct_pattern_that_is_overloaded_neither_passes_nor_fails_nor_gets_
     assert "Set " not in reasons
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_an_overload_excuses_no_violation(simulate):
     overrides = ["system.pattern=eventual", "system.nodes=3", "duration=1s", "cpu.queue=20"]
     run = simulate(SINGLE + 'workload = { rate = 300 }\nexpect = { checks = ["linearizable"] }', overrides=overrides)
@@ -139,7 +139,7 @@ def test_an_overload_excuses_no_violation(simulate):
     assert "linearizable" in run.violated
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_the_first_screen_and_the_page_say_overloaded_and_check_agrees(tmp_path):
     (tmp_path / "cpu.toml").write_text(SINGLE + "workload = { rate = 200 }")
     screen = CliRunner().invoke(app, ["run", "--simulate", "cpu.toml"])

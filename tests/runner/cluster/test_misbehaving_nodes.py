@@ -204,7 +204,7 @@ def test_a_run_continues_if_one_node_exits_at_init(run_nodes):
     assert "the disk is \x1b[5mon fire" in problem_report(run)
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_a_run_continues_if_one_node_keeps_exiting_at_init(run_nodes):
     run = run_nodes("die-at-init", "n2", on_exit="restart")
     assert problem_counts(run)["n2"]["died"] > 1

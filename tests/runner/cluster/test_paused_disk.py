@@ -78,7 +78,7 @@ def test_a_disk_fault_entirely_within_a_pause_has_no_effect(simulate, at):
     assert "failing" in run.why
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.processes
 def test_the_node_also_restarts_on_processes(on_processes):
     run = on_processes(EXPERIMENT, seed=1)

@@ -93,6 +93,7 @@ def test_a_full_stdout_is_a_run_error():
     assert result.returncode == ExitCode.RUN_ERROR
 
 
+@pytest.mark.conformance
 @pytest.mark.linux
 def test_a_search_into_a_read_only_folder_is_a_run_error(run_with_tmpfs):
     result = run_with_tmpfs("ro", f"{CHAOSCTL} shrink two-phase-commit/no-termination-protocol --results results")

@@ -107,7 +107,7 @@ def test_fault_that_slows_answers_is_no_overload(simulate, fault):
     assert run.verdict == "fail", run.why
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_a_crash_does_not_hide_an_earlier_overload_whose_retries_scatter_the_latencies(simulate):
     run = simulate('system.pattern = "leader-workers"\n', 1, ["disk.sync=9ms", CRASH, THRESHOLD])
     assert run.verdict == "unknown", run.why

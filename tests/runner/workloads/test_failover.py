@@ -59,7 +59,7 @@ def test_availability_during_a_fault(simulate, overrides, expected):
     assert run.metric("availability", phase="after") > 0.9
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_clients_of_a_crashed_node_stay_on_its_side(simulate):
     partition = 'kind = "partition", groups = [["n1", "n2"], ["rest"]]'
     run = simulate(RAFT, overrides=["system.nodes=5", faults(partition, 'kind = "crash", target = "n2"')])
@@ -70,6 +70,7 @@ def test_clients_of_a_crashed_node_stay_on_its_side(simulate):
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=1)
 @pytest.mark.parametrize("kind", ["crash", "pause"])
 def test_no_write_is_sent_twice_and_clients_return(simulate, kind):
     recording = simulate(RAFT, overrides=[faults(f'kind = "{kind}", target = "n2"')]).finished.recording
@@ -108,7 +109,7 @@ def test_clients_lose_one_timeout_to_a_dead_link_whatever_other_clients_see(simu
     assert run.metric("availability", phase="faults", region="far") == pytest.approx(3 / 4, abs=0.03)
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_clients_find_a_node_that_recovers_while_no_other_works(simulate):
     """All clients are beside n1, which stays down. n2 and n3 are silent until they resume at 4 s."""
     regions = 'network={ regions = { a = ["n1"], b = ["n2", "n3"] }, round_trips.a.b = "4ms" }'

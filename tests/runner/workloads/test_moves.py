@@ -83,7 +83,7 @@ def test_the_script_of_a_run_sends_a_moved_operation_where_it_was_served(simulat
     assert Counter(step.node for step in steps) == {"n1": pytest.approx(120, abs=1)}
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_the_report_counts_refusals_by_node(program, tmp_path):
     """Of 132 operations, 44 begin at each node. Those of n2 go on to n3, and then all go to n1."""
     (tmp_path / "keeper.toml").write_text(KEEPER)

@@ -54,6 +54,7 @@ def test_a_read_that_the_load_never_sends_is_probed(simulate):
     assert run.metrics.find("downtime", f="read").upper_bound < 0.5
 
 
+@pytest.mark.rows(ci=slice(0, None, 3))
 @pytest.mark.parametrize("kind", ["key-value", "set", "counter"])
 @pytest.mark.parametrize(("w", "verdict"), [(3, "fail"), (1, "pass")])
 def test_an_outage_of_rare_writes_misses_the_limit(simulate, kind, w, verdict):
@@ -109,6 +110,7 @@ def test_a_closed_loop_probes_its_rare_writes(simulate, w, result):
     assert simulate(RARE_WRITES, seed=1, overrides=overrides).finished.verdict.thresholds[0].result == result
 
 
+@pytest.mark.rows(ci=slice(0, None, 3))
 @pytest.mark.parametrize("reads", [0.5, 0.9999])
 @pytest.mark.parametrize(("read_only_until_s", "verdict"), [(3, "fail"), (0, "pass")])
 def test_read_only_transactions_hide_no_outage_of_writes(simulate, monkeypatch, reads, read_only_until_s, verdict):

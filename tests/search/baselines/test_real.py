@@ -226,7 +226,7 @@ def chaosctl(monkeypatch):
     return invoke
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_a_job_repeats_only_a_run_that_looks_worse(chaosctl):
     chaosctl("--save-baseline", [SAME] * RUN_COUNT, exit_code=0)
     losses = json.loads(Path("one.baseline.json").read_text())["runs"][0]["losses"]
@@ -260,7 +260,7 @@ def test_a_failure_is_not_saved(chaosctl, versions):
     assert not Path("one.baseline.json").exists()
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_a_job_replaces_up_to_three_runs_that_the_machine_left_unknown(chaosctl, monkeypatch):
     with monkeypatch.context() as busy:
         busy.setattr(
@@ -289,7 +289,7 @@ def test_noisy_runs_of_a_busy_machine_are_not_saved(chaosctl, monkeypatch):
     assert not Path("one.baseline.json").exists()
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_the_screen_of_run_says_why_a_slower_machine_cannot_be_compared(chaosctl, monkeypatch):
     chaosctl("--save-baseline", [SAME] * RUN_COUNT, exit_code=0)
     monkeypatch.setattr("chaosctl.cli.baselines.measure_speed", lambda: CpuSpeed(10, 2, 0.5))

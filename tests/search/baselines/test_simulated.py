@@ -388,7 +388,7 @@ def test_more_internal_work_is_listed_but_fails_only_if_the_file_names_it(chaosc
     )
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_other_conditions_are_unknown_in_all_outputs(chaosctl, tmp_path):
     crash = 'faults=[{kind="crash", target="n3", at="10ms", restart_after="10ms"}]'
     for edit in (crash, "grace=60ms", "network.latency=2ms", "workload.rate=60", "disk.sync=1ms", "duration=400ms"):

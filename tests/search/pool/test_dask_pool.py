@@ -164,6 +164,7 @@ def test_scheduler_without_workers_is_bad_input(distributed, monkeypatch):
         list(DaskPool(jobs.square, empty.scheduler_address).run([1]))
 
 
+@pytest.mark.conformance
 def test_a_job_that_raises_on_a_cluster_is_named(address):
     ((_job, failure),) = DaskPool(jobs.fail, address).run([1])
     assert isinstance(failure, JobFailure)

@@ -133,7 +133,7 @@ def test_workers_of_a_killed_parent_end_without_a_trace(option):
 
 @pytest.mark.linux
 @pytest.mark.processes
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_a_search_imports_chaosctl_once():
     sweep = run_python("-m", "chaosctl", "sweep", "paxos/no-accept-quorum", "--seeds=1", PYTHONPROFILEIMPORTTIME="1")
     assert sweep.returncode == 0

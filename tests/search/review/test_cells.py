@@ -62,12 +62,14 @@ def test_review_has_the_known_answers():
     assert f"2 min, and this run has only its first {waited['simulated_s'][0]:.0f} s" in run.experiment.description
 
 
+@pytest.mark.conformance
 def test_operator_lets_a_primary_go_on_alone():
     cell = cell_of(at_rate(2, pair("2m", **CALM)), crash("n2", "4h"))
     assert cell["operator_command"] == "drop-backup"
     assert lasts(harm_of(cell), 120)
 
 
+@pytest.mark.conformance
 def test_operator_promotes_a_standby_that_lags_although_the_budget_only_loses_by_it():
     design = at_rate(4, pair("2m", mode="asynchronous", lag="30s", **CALM))
     cell = cell_of(design, crash("leader", "10m"), ["lost-writes <= 10", "rpo <= 20s", "rpo <= 40s"])
@@ -76,6 +78,7 @@ def test_operator_promotes_a_standby_that_lags_although_the_budget_only_loses_by
     assert [threshold["result"] for threshold in cell["thresholds"]] == ["fail", "fail", "pass"]
 
 
+@pytest.mark.conformance
 def test_long_timeout_ends_the_outage_before_the_operator_comes():
     design = at_rate(4, pair("15m", failover="automatic", failure_timeout="30s", **CALM))
     cell = cell_of(design, crash("leader", "30m"), ["downtime < 70s", "downtime < 20s"])
@@ -84,6 +87,7 @@ def test_long_timeout_ends_the_outage_before_the_operator_comes():
     assert not cell["operator_command"]
 
 
+@pytest.mark.conformance
 def test_random_timer_shows_a_range_and_how_many_seeds_fail():
     """Each follower waits for 20 to 40 s, so the first of two takes over 24 s with a probability of 64 %."""
     options = {"election_timeout_min": "20s", "heartbeat_interval": "2s"}
@@ -107,6 +111,7 @@ def test_failover_does_not_fall_between_two_writes(options, verdict, budget):
     assert cell["verdict"] == verdict
 
 
+@pytest.mark.conformance
 def test_run_waits_for_the_longest_pause_between_two_requests_for_a_lease():
     """A grant lasts for 33 s, and a node asks at least every 50 s."""
     design = {"system": {"pattern": "lease", "options": {"duration": "30s", "renewal_interval": "10s"}}}
@@ -179,6 +184,7 @@ def test_fault_that_may_worsen_gets_no_tick_without_its_whole_length(design, fau
     assert "--full-length" in cell["advice"]
 
 
+@pytest.mark.conformance
 def test_run_beyond_the_budget_names_its_longest_time_and_shortest_period(monkeypatch):
     monkeypatch.setattr(runs, "MAX_EVENTS", 10_000)
     cell = cell_of(at_rate(2, pair("4h")), crash("leader", "8h"))
@@ -211,6 +217,7 @@ def test_one_cell_runs_at_its_full_length():
     assert "pair/primary" in str(chaosctl("compare pair.toml --cell pair/primry").exception)
 
 
+@pytest.mark.conformance
 def test_partial_outage_has_its_share():
     cell = cell_of(RAFT, isolation("n1", "10m"))
     assert cell["is_partial_outage"]
@@ -218,6 +225,7 @@ def test_partial_outage_has_its_share():
     assert cell["bad_minutes"]["low"] == pytest.approx(2.5, rel=0.03)
 
 
+@pytest.mark.conformance
 def test_seeds_give_the_range_of_a_cell_and_the_mean_year():
     """The seed chooses the victim. Without its primary this pair is down, and without its backup it is not."""
     [row] = review_of({"pair": pair(mode="asynchronous")}, {"any": crash("random", "10m")}, seeds=4)["designs"]

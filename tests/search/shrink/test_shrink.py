@@ -91,7 +91,7 @@ def shrunk() -> ShrinkResult:
     return shrink(load_planted(), PLANTED_SEED, Budget())
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_only_what_the_failure_needs_is_left(shrunk: ShrinkResult) -> None:
     minimal = shrunk.experiment
     assert [fault.name for fault in minimal.faults] == ["guilty"]

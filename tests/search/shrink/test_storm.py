@@ -82,7 +82,7 @@ def diagram_of(file):
     return re.search(r"\nsequence\n(.*?)\n\n", output_of("report storm"), re.DOTALL)[1]
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_each_fault_that_is_left_is_shown():
     output = output_of("shrink storm.toml --seed 1")
     assert "6 faults and " in output

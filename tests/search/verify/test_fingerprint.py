@@ -82,6 +82,7 @@ THREE_TIMERS = {
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=slice(0, None, 3))
 @pytest.mark.parametrize("place", THREE_TIMERS)
 def test_violation_after_three_timers_is_found_with_exactly_that_bound(place):
     write_toy(work(f"{THREE_TIMERS[place]}\nself.violate()"), DEFINITIONS)

@@ -55,7 +55,7 @@ def write_two_phase(declared):
     Path("commit.py").write_text(COLLECTS + text)
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_two_phase_commit_shows_all_its_values_without_a_further_state():
     """The manager works or has aborted while each of 3 others has one of 3 values, or all are prepared or committed."""
     undecided = {

@@ -77,7 +77,7 @@ def test_a_short_connection_stops_the_run_before_its_first_byte(server, moment, 
 
 
 @needs_filter
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_a_unix_socket_is_reached_only_after_following_the_advice():
     with socket.create_server("real.socket", family=socket.AF_UNIX) as server:
         with pytest.raises(BadInput) as stop:

@@ -150,6 +150,7 @@ def test_an_error_says_what_to_write(override, message):
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=slice(0, None, 3))
 @pytest.mark.parametrize("value", ["1", "[]", "{}", "{ a = 1 }", "{ a = {} }"])
 def test_a_value_of_the_wrong_type_causes_no_traceback(value):
     service_keys = ("", ".db", ".db.kind", ".api.replicas", ".api.operations", ".api.start", ".api.once")

@@ -111,6 +111,7 @@ def test_the_operations_decide_the_workload_and_its_checks(operations, workload,
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=slice(0, None, 3))
 @pytest.mark.parametrize("workload", INTERFACES)
 @pytest.mark.parametrize("leader", ["", 'leader = { get = "/leader" }'], ids=["no leader", "leader"])
 def test_own_faults_get_the_checks_of_the_default_plan_with_every_promise(workload, leader):

@@ -102,6 +102,7 @@ def test_replicas_and_connections_share_one_count(misspelt_run, fault, nth):
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=1)
 @pytest.mark.parametrize("cause", ["not-started/when", "no-effect/match"])
 def test_a_label_that_never_occurs_makes_the_verdict_unknown(misspelt_run, cause):
     run, _ = misspelt_run

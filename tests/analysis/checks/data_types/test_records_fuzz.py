@@ -32,6 +32,7 @@ def assert_no_alarm(style: tuple, seeds: range) -> None:
 
 @pytest.mark.parametrize("style", STYLES, ids=str)
 @pytest.mark.thorough
+@pytest.mark.rows(ci=slice(0, None, 3))
 def test_a_correct_service_raises_no_alarm(style):
     assert_no_alarm(style, range(3))
 

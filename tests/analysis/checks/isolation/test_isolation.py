@@ -165,6 +165,7 @@ def test_a_serial_store_has_no_anomaly(workload: str, seed: int) -> None:
 @pytest.mark.parametrize("workload", ["list-append", "rw-register"])
 @pytest.mark.parametrize(("store", "levels"), [(SnapshotStore, SNAPSHOT), (ReadCommittedStore, READ_COMMITTED)])
 @pytest.mark.thorough
+@pytest.mark.rows(ci=slice(0, None, 3))
 @pytest.mark.parametrize("seed", range(6))
 def test_a_weak_store_passes_its_levels_and_fails_serializable(
     workload: str, store: type[SerialStore], levels: list[str], seed: int

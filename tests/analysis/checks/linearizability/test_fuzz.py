@@ -46,6 +46,7 @@ BUDGET = 100_000
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=slice(0, None, 3))
 @pytest.mark.parametrize("name", GENERATORS)
 def test_the_search_finds_what_brute_force_finds(name):
     model = model_of(name)
@@ -81,6 +82,7 @@ def test_an_impossible_read_is_always_a_violation():
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=slice(0, None, 3))
 @pytest.mark.parametrize("name", GENERATORS)
 def test_an_order_that_is_shown_explains_every_answer(name):
     model = model_of(name)
@@ -193,6 +195,7 @@ MUTANTS = [
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=slice(0, None, 3))
 @pytest.mark.parametrize(
     ("rules", "line", "replacement"), [row[1:] for row in MUTANTS], ids=[row[0] for row in MUTANTS]
 )

@@ -109,7 +109,7 @@ def test_message_count_of_one_task(standby, appends, released, simulate):
     )
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_only_a_cold_standby_recovers_tasks_from_workers(simulate):
     runs = {
         standby: simulate("leader-workers/leader-crash", overrides=[f'system.options.standby="{standby}"'])
@@ -128,7 +128,7 @@ def test_only_a_cold_standby_takes_time_to_start(standby, startup_s, simulate):
     assert run.metric("failover-time") == pytest.approx(SUSPECT_S + startup_s, abs=0.05)
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 @settings(max_examples=3)
 @given(work_ms=st.integers(20, 300), sync_ms=st.integers(0, 10), clients=st.integers(1, 8), nodes=st.integers(3, 5))
 @example(work_ms=50, sync_ms=1, clients=4, nodes=3)
@@ -167,7 +167,7 @@ def test_batching_lifts_the_leaders_throughput_limit(simulate, batch, tasks_per_
     assert len(after_warm_up) / 2 == pytest.approx(tasks_per_s, rel=0.05)
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_worker_reports_no_result_that_a_crash_can_lose(simulate):
     for seed in range(1, 6):  # The seed decides whether the sync survives the crash.
         run = simulate(WORKER_AND_LEADER_CRASH_DURING_A_SYNC, seed=seed)

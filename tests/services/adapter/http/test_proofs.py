@@ -141,6 +141,7 @@ def framed(body, framing):
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=slice(0, None, 3))
 @pytest.mark.parametrize("framing", ["none", "length", "chunks", "gzip"])
 def test_a_response_that_a_fault_cuts_anywhere_never_gives_a_wrong_outcome(raw_service, framing):
     number = Random(framing).randrange(10**5, 10**9)
