@@ -47,6 +47,7 @@ def test_a_copy_beside_another_checkout_tests_that_checkout(tmp_path):
     assert experiment.system.services["api"].folder == str(tmp_path)
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize(
     ("right", "wrong", "line_and_message"),
     [

@@ -293,6 +293,7 @@ ACQUIRED_BY_A = '0 acquire 1 = {"client":"a","fence":2}'
 HELD_BY_PROCESS_0 = ["0 acquire null", "1 acquire null = fail"]
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize(
     ("rows", "options", "code"),
     [

@@ -142,6 +142,7 @@ def test_steps_are_listed_with_the_words_of_nodes_escaped(claim, exit_code):
         assert "<img>" not in Path("results/greeting", page).read_text()
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize(
     ("arguments", "advice"),
     [

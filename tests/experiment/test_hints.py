@@ -168,6 +168,7 @@ def test_limits_in_another_form_get_thresholds_that_are_accepted(name, path, lim
 SERVICE = 'system.service = { start = ["./store", "{listen:8080}"], ready = "http://{listen:8080}/", %s }'
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize(
     ("text", "path", "ending"),
     [

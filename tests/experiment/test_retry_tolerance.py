@@ -12,6 +12,7 @@ workload.rate = 2
 """
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize(
     ("system", "expected_s"),
     [

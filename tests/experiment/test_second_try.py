@@ -166,6 +166,7 @@ def test_a_restart_after_a_crash_becomes_its_duration():
     assert 'Write duration = "750ms" in faults[0], and remove this fault.' in error.what
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize(
     ("guess", "listed"),
     [

@@ -52,6 +52,7 @@ def test_strict_bound_is_missed_by_an_equal_value(simulate):
     assert [each.result for each in run.finished.verdict.thresholds] == ["fail", "pass", "pass", "pass", "fail"]
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize(
     ("pattern", "roles", "sizes", "node_count"),
     [

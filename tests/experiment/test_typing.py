@@ -23,6 +23,7 @@ def typed(template, name):
     return template.replace("@", unicodedata.lookup(name))
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize(
     ("template", "name", "right"),
     [

@@ -30,6 +30,7 @@ def load_with(system: str, kind: str, keys: str) -> None:
     load(f'{system}\nfaults = [{{ kind = "{kind}", {keys} }}]', catalogue())
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize(
     ("kind", "valid", "change", "blamed"),
     [
@@ -178,6 +179,7 @@ def test_half_open_connections_need_linux():
     assert bool(load_table("half-open").why_not_on_this_machine()) == (sys.platform != "linux")
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize(
     ("system", "kind", "keys", "error"),
     [

@@ -20,6 +20,7 @@ def clause(kind: str, keys: str) -> str:
     return row.fault.clause(row, NAMES)
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize(
     ("kind", "keys", "sentence"),
     [

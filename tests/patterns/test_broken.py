@@ -30,6 +30,7 @@ def read_expected_failures() -> dict[tuple[str, str], list[str]]:
 EXPECTED_FAILURES = read_expected_failures()
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize(("pattern", "variant"), VARIANTS)
 def test_variant_overrides_one_step_and_has_an_experiment(pattern, variant):
     broken = load_pattern(pattern).broken[variant]

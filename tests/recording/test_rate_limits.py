@@ -27,6 +27,7 @@ def rejected_by_limiter(times_s, is_sliding):
     return rejected_s
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize("is_sliding", [False, True])
 @pytest.mark.parametrize("rate", [20, 45, 80])
 def test_what_still_counts_is_what_the_load_would_have_lost_alone(rate, is_sliding):

@@ -188,6 +188,7 @@ def test_jitter_costs_raft_at_most_its_longest_round_trip_unless_it_reorders(sim
     assert simulate(without_order, seed=1).metric("latency-p99") > 92
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize(
     ("is_declared", "settings", "problem"),
     [

@@ -171,6 +171,7 @@ def test_regions_survive_in_a_saved_experiment():
     assert plan_of(dump(experiment)).experiment == experiment
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize(
     ("override", "message"),
     [

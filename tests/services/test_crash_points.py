@@ -104,6 +104,7 @@ def test_only_what_a_program_makes_up_becomes_a_wildcard(paths, expected):
 # Points in a file.
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize(
     ("overrides", "error"),
     [

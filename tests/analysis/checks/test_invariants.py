@@ -264,6 +264,7 @@ def test_an_error_in_an_invariant_shows_its_line(statement, message):
         run()
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize(
     ("changes", "message"),
     [

@@ -63,6 +63,7 @@ def restart(machine, *, has_timed_out, more=""):
     return service(started + MACHINES[machine] + runner_event("exited", 14_000, "n1", incarnation=1, **ending) + more)
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize("machine", MACHINES)
 def test_a_slow_recovery_is_unknown_exactly_if_the_machine_can_explain_it(machine):
     runs = [
@@ -77,6 +78,7 @@ def test_a_slow_recovery_is_unknown_exactly_if_the_machine_can_explain_it(machin
         assert (result.result, bool(result.disturbance)) == expected
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize("machine", MACHINES)
 def test_an_exit_or_prompt_errors_fail_on_any_machine(machine):
     runs = [

@@ -278,6 +278,7 @@ def test_native_history_includes_its_faults_file(import_text, tmp_path):
 # Invalid and hostile files.
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize(
     ("text", "line", "message"),
     [

@@ -141,6 +141,7 @@ def test_each_spelling_has_the_known_verdict_with_any_true_options(check, spelli
             assert suggested_initial(history) is None
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize("spelling", SPELLINGS)
 @pytest.mark.parametrize("is_stale", [False, True])
 def test_a_missing_initial_value_fails_and_is_named(check, spelling, is_stale):

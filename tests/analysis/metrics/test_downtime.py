@@ -51,6 +51,7 @@ def judged(run, **threshold):
     return result
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize("is_closed_loop", [False, True])
 @pytest.mark.parametrize(("write_every_ms", "result"), [(2000, "unknown"), (200, "pass")])
 def test_a_limit_does_not_pass_on_reads_alone(is_closed_loop, write_every_ms, result):

@@ -110,6 +110,7 @@ def add_harmless_faults(run: RunBuilder, random: Random) -> RunBuilder:
     return run
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize("how", ["crash", "pause", "partition", "followers"])
 def test_no_harmless_fault_moves_the_failover_of_a_leader_that_was_cut_off(how):
     for seed in range(20):

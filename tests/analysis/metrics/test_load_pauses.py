@@ -33,6 +33,7 @@ def assert_encloses(value, true_s):
     assert low_s <= value.value <= high_s
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize("place", ["before", "start", "within", "end", "after"])
 @pytest.mark.parametrize("seed", range(2))
 def test_the_bounds_enclose_an_outage_wherever_the_pause_is(place, seed):

@@ -6,6 +6,7 @@ from chaosctl.analysis.metrics import METRICS, load
 from tests.analysis.metrics.leaders import Election, with_leaders
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize("name", METRICS)
 def test_every_metric_has_a_description_and_a_unit(name):
     metric = load(name)

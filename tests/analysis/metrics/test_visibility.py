@@ -155,6 +155,7 @@ def test_late_writes_are_stale_but_not_lost(workload):
     assert measure(run, "convergence-time") == (at_least(0.19) if "counter" in workload else 0.19)  # 300 - 110 ms
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize("workload", DATA_TYPES)
 def test_each_write_that_a_final_read_lacks_is_lost(workload):
     writes, read, request, after_all, after_first = DATA_TYPES[workload]
@@ -165,6 +166,7 @@ def test_each_write_that_a_final_read_lacks_is_lost(workload):
     assert measure(run, "lost-writes") == (at_least(2) if "counter" in workload else 2)
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize("workload", DATA_TYPES)
 def test_zero_lost_writes_need_the_final_reads_of_all_nodes(workload):
     writes, read, request, after_all, _ = DATA_TYPES[workload]

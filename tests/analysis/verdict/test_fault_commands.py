@@ -76,6 +76,7 @@ def test_a_limit_within_the_bounds_of_a_failover_is_unknown(limit, result):
     assert ("command" in threshold.why) == (result == "unknown")
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize("seed", range(4))
 def test_the_bounds_of_a_recovery_contain_its_true_time(seed):
     random = Random(seed)

@@ -110,6 +110,7 @@ METRIC_WITH_TYPES = MeasuredMetric(unit="", values=[MeasuredValue(value=0.5, sam
 """A metric with a total, and one value for each of the types a and b."""
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize(
     ("bounds", "measured", "valid"),
     [
@@ -174,6 +175,7 @@ def test_the_json_verdict_includes_evidence():
     assert {"verdict", "expected", "as_expected", "exit_code", "why", "reasons", "thresholds"} <= document.keys()
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize("name", [name for name in checks.CLASSES if name not in checks.DESCRIPTIONS])
 def test_every_check_is_documented_and_unknown_for_an_empty_recording(name):
     assert_documented_and_unknown_without_data(name)

@@ -51,6 +51,7 @@ NO_PROOF = {
 }
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize(("run", "name"), BUGS.values(), ids=BUGS)
 def test_an_abandoned_key_that_makes_a_later_request_fail_is_a_bug(run, name):
     assert run.verdict() == f"stays locked: {name}"

@@ -76,6 +76,7 @@ HARMS = {
 }
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize(("run", "harm"), HARMS.values(), ids=HARMS)
 def test_title_begins_with_the_harm(run, harm):
     assert run.judgement().symptom.title.startswith(harm)
@@ -105,6 +106,7 @@ HEADLINES = {
 }
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize(("run", "title"), HEADLINES.values(), ids=HEADLINES)
 def test_the_headline_says_what_the_rows_show(run, title):
     (finding,) = explore(run, again=run).findings

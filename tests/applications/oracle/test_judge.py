@@ -646,6 +646,7 @@ OTHER_SYMPTOMS = {
 CASES = VALUES | COUNTS | RELATIONS | FAULTS | RACES | OTHERS | OUTSIDE | EXCUSES | OTHER_SYMPTOMS
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize(("run", "verdict"), (CASES | IGNORED).values(), ids=CASES | IGNORED)
 def test_verdict(run, verdict):
     assert run.verdict() == verdict

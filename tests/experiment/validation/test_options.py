@@ -41,6 +41,7 @@ def load_with(pattern, *lines, overrides=()):
     return load(text, catalogue(), file="modes.toml", overrides=overrides)
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize(("pattern", "option", "other_mode", "its_mode"), CASES)
 def test_an_option_is_valid_only_in_its_mode(pattern, option, other_mode, its_mode):
     name = option.split()[0]

@@ -65,6 +65,7 @@ def test_every_row_has_a_case_or_a_reason():
         assert row.cases or row.coverage.startswith("none: "), row.id
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize(("row_id", "pattern", "case"), cases_of_all_rows(schedules=False))
 def test_listed_experiment_uses_its_pattern(row_id, pattern, case):
     text = text_of(case)

@@ -329,6 +329,7 @@ def test_operator_decides_nothing_that_the_manager_has_ended_meanwhile(simulate_
     assert len(run.events("heuristic_decision")) == 1
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize(
     ("point", "locked_s"),
     [

@@ -51,6 +51,7 @@ def test_an_availability_with_two_bounds_is_shown_as_a_range(simulated):
     assert screen_of(run).gate[0].value == cell
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize(
     ("verdict", "expected", "exit_code", "sign"),
     [

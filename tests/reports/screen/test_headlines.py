@@ -38,6 +38,7 @@ def busy_run(*, paused="n2", pause_ms=4000, fails_from_ms=3000, delay_at_ms=9000
     return builder.event(10_000, "runner", "messages_late", role="runner", mean_ns=3 * MS)
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize(
     ("changes", "limit", "result"),
     [

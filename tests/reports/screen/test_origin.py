@@ -186,6 +186,7 @@ def test_the_story_of_a_race_has_both_requests_and_not_the_fault_before_their_ev
     assert [step.when for step in steps_of(run)] == ["0.500 s", "0.502 s", "11.005 s"]
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize("is_plan", [True, False])
 @pytest.mark.parametrize("disk", ["lose-unsynced", "keep"])
 def test_only_a_loss_at_a_power_cut_names_the_promise_that_accepts_it(judged, is_plan, disk):

@@ -164,6 +164,7 @@ def test_every_format_shows_the_same_cells(seed):
     assert answer in visible_words(Path("results/index.html").read_text(encoding="utf-8"))
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize("seed", range(30))
 def test_the_answer_names_exactly_the_designs_that_may_meet_the_budget(seed):
     document, _texts = draw_review(seed, faults=FAULTS[:1])
@@ -189,6 +190,7 @@ def test_five_faults_fit_a_terminal_which_still_names_each_undecided_design(seed
         assert review_screen(document).answer in unwrapped("\n".join(line.plain for line in lines))
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize("low", [0, 1e-7, 0.2, 0.9])
 def test_no_lower_bound_is_zero(low):
     bound = at_least(low)
@@ -258,6 +260,7 @@ def test_the_availability_of_a_year_has_its_sign_and_bounds_that_flatter_no_desi
         assert worst * 0.999 <= 1 - shown_low <= worst * 1.1 + 1e-8
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize("count", range(1, 8))
 def test_a_terminal_has_every_value_of_a_design_wherever_its_column_fits(count):
     document, _texts = draw_review(0, faults=[f"fault{number}" for number in range(count)], kinds=KINDS_OF_CELL[:1])

@@ -46,6 +46,7 @@ def steps_of(workload_type: type[Workload], script: list[Invocation]) -> list[tu
     return [(workload_type.semantics.verbs[each.f], each.node) for each in script]
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize(("key_count", "read_ratio"), [(1, 0.5), (10**9, 0), (20, 0.99)])
 @pytest.mark.parametrize("declared", DECLARATIONS)
 def test_a_declaration_gives_the_steps_of_the_built_in_workload_on_one_key(declared, key_count, read_ratio):

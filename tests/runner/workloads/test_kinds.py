@@ -343,6 +343,7 @@ def test_in_a_row_groups_operations_by_key():
 # Small scripts.
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize("kind", sorted(WORKLOADS.keys() - {"application", "records", "none"}))
 def test_a_small_script_is_always_the_same_and_uses_several_nodes(kind):
     workload_type = registry.load(WORKLOADS[kind])
@@ -364,6 +365,7 @@ class RareWrites(KeyValueWorkload):
         return Invocation("write" if client % 8 == 7 else "read", [client % 3, client])
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize("kind", [*sorted(WORKLOADS.keys() - {"application", "records", "none"}), "drawn"])
 def test_a_small_script_begins_with_two_writes_that_conflict_and_a_read(kind):
     workload_type = RareWrites if kind == "drawn" else registry.load(WORKLOADS[kind])

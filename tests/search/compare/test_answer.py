@@ -43,6 +43,7 @@ def screen_of(*columns, named=()):
     return compare_screen(as_document(comparison_of(*columns), named))
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize("first", range(len(GOOD_AND_BAD)))
 def test_the_answer_is_the_most_important_difference_even_with_one_seed(first):
     names = list(GOOD_AND_BAD)[first:]

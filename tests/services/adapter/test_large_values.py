@@ -204,6 +204,7 @@ def error_of(text: str) -> str:
     return ""
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize(
     ("request_keys", "is_text"),
     [

@@ -24,6 +24,7 @@ def with_default_plan(*words: str) -> str:
     return re.sub(r"^faults = \[\]\n", "", text, flags=re.MULTILINE)
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize(
     ("overrides", "has_checkpoints", "ends_at_proof"),
     [

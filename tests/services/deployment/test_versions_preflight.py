@@ -101,6 +101,7 @@ def test_a_wrong_file_stops_with_the_response_and_the_key(service, conflict, tex
     assert key in str(raised.value)
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize(
     ("text", "key"),
     [

@@ -121,6 +121,7 @@ CAS = 'cas = { post = "/{key}/{from}/{to}" }'
 SET = ('read = { get = "/" }', 'add = { put = "/{element}" }', 'remove = { delete = "/{element}" }')
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize(
     ("operations", "options", "shares"),
     [
@@ -150,6 +151,7 @@ def test_deletes_need_their_request_and_whole_reads(operations, keys, place):
         loaded(operations, keys)
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize(
     ("operations", "f", "unreadable", "readable"),
     [

@@ -98,6 +98,7 @@ def test_each_version_runs_the_script_in_its_own_folder_also_from_a_saved_file()
         assert experiment.release.migrate[1] == str(Path("v2/migrate.py").absolute())
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize(
     "keys",
     [

@@ -332,6 +332,7 @@ def test_text_for_a_choice_of_numbers_is_an_input_error():
         load(text, catalogue())
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize(
     ("start", "name"),
     [

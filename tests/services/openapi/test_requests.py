@@ -205,6 +205,7 @@ def test_credentials_come_from_the_environment(scheme, key, value):
     assert write_for(document).service[key] == value
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize("text", ['"\n[release]\nstart = ["x"]', "${HOME}", "{data}", "\x1b[2J\x7f\ud800"])
 def test_text_of_the_document_stays_text(text):
     fields = {"text": TEXT, text: TEXT | {"example": text}, "kind": TEXT | {"enum": [text]}}

@@ -241,6 +241,7 @@ def test_an_unsupported_option_names_the_required_version(monkeypatch, tmp_path)
     load_plan(library.find_experiment("nats/power-cut-always"), seed=1, overrides=(), simulate=False)
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize(
     ("service", "other_tables", "message"),
     [

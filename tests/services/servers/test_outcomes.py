@@ -31,6 +31,7 @@ def test_etcd_says_no_by_omitting_a_field():
         etcd_responding(200, HEADER).perform(CAS)
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize("operation", [CAS, {"type": "read", "key": 1}, {"type": "write", "key": 1, "value": 2}])
 @pytest.mark.parametrize("status", [200, 400, 408, 429, 499, 500, 503, 504])
 def test_no_error_of_etcd_is_definite(status, operation):

@@ -6,6 +6,7 @@ from chaosctl.support.errors import BadInput
 from tests.services.servers.plans import plan_with
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize(
     ("setting", "problem"),
     [

@@ -112,6 +112,7 @@ def outcome_of_add(kind, connection):
     return raised.value.code if raised.type is Rejected else UNKNOWN
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize(
     ("kind", "code", "in_statement", "in_commit"),
     [

@@ -171,6 +171,7 @@ def test_damaged_traffic_raises_nothing_and_chunks_do_not_matter(examples: int) 
 # Made-up traffic.
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize(
     ("query", "label"),
     [
@@ -212,6 +213,7 @@ def test_sql_is_labelled_without_values(query: str, label: str | None) -> None:
     assert marked_labels(frames) == ([label] if label else [])
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize(
     ("query", "reads", "writes", "locks"),
     [
@@ -256,6 +258,7 @@ def test_sql_says_what_it_reads_writes_and_locks(query: str, reads: str, writes:
     assert frame.commits == bool(writes)
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize(
     ("commands", "label", "reads", "writes"),
     [

@@ -52,6 +52,7 @@ def test_a_delete_is_a_write_of_nothing(history, linearizable, no_resurrection, 
     assert lost_writes(run.recording()).lost_count == lost
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize("data_type", ["register", "set"])
 @pytest.mark.parametrize(
     ("error", "status", "settings", "allowed"),

@@ -225,6 +225,7 @@ def erased_at_20(elements):
     return elements if len(elements) <= 20 else elements[20:]
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize(
     ("returned", "lost"),
     [

@@ -172,6 +172,7 @@ def test_a_correct_store_passes_despite_repeats_timeouts_and_reused_ids(versions
         assert len(attempts) == len(dict(attempts)), "all attempts of an update send one version"
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize("lags", [False, True])
 @pytest.mark.parametrize("retries", [{}, {"retried": ("update",), "update_retries": 2}], ids=["once", "retried"])
 def test_each_conflict_of_a_correct_store_is_a_true_response(lags, retries):

@@ -14,6 +14,7 @@ REFUSES_DELETED = {"update_refuses_deleted": True}
 EVENTUAL = {"promises": ("eventual",), "allows_stale_reads": True, "nodes": 2}
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize(
     ("history", "verdict"),
     [

@@ -101,6 +101,7 @@ def test_every_anomaly_has_a_planted_history() -> None:
     assert in_registers == anomalies - {"dirty-update", "incompatible-order", "duplicate-elements"}
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize(("anomaly", "weakest", "text"), PLANTED_ANOMALIES)
 def test_stronger_levels_fail_too(anomaly: str, weakest: str, text: str) -> None:
     failed = {level for level in LEVELS if check_level(text, level).result == "fail"}

@@ -71,6 +71,7 @@ ELECTIONS = {
 }
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize(("run", "verdict"), ELECTIONS.values(), ids=ELECTIONS)
 def test_only_a_healthy_majority_must_have_a_leader(run, verdict):
     assert run.check("majority-available").result == verdict

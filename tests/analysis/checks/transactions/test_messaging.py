@@ -22,6 +22,7 @@ CONSUMED_H = "n2 committed gid=h"
 G_SKIPPED = f"{ACKED_G}; {ACKED_H}; {CONSUMED_H}"
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize(
     ("events", "verdict"),
     [

@@ -24,6 +24,7 @@ def judge_states(pattern, events):
     return str(run.check("valid-transitions").result)
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize(
     ("pattern", "events", "verdict"),
     [

@@ -304,6 +304,7 @@ def test_no_account_is_overdrawn(balance, events, verdict):
     assert run.check("no-overdraft").result == verdict
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize(
     ("outcomes", "events", "verdict"),
     [

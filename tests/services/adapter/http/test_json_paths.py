@@ -17,6 +17,7 @@ from chaosctl.services.adapter.http.json_paths import (
 DOCUMENT = {"a.b": 5, "a|b": 5, "items": [{"id": 1, "n": 4}, "[{", {"id": 2, "n": "5", "text": "NQ==", "all": [7, 8]}]}
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize("path", ["$['a.b']", "$['a|b']", "$.items[?@.id == 2 || @.id == 3].n", "$..text|base64"])
 def test_a_jsonpath_selects_a_value(path):
     assert value_at(DOCUMENT, path) == 5

@@ -37,6 +37,7 @@ def paged():
         yield service
 
 
+@pytest.mark.rows(quick=slice(0, None, 4))
 @pytest.mark.parametrize("key_prefix", [0, 42])
 @pytest.mark.parametrize(
     ("given", "segment"),
