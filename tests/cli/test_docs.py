@@ -312,7 +312,8 @@ def test_commands_exit_as_documented(page, size, checkout):
         only_validates = is_replaced_by_validate or "--print" in arguments
         expected = 0 if only_validates else command.exit_code
         if result.exit_code != expected and not is_undecided(command.text, result.exit_code, result.output):
-            failures.append(f"{command.text}: {result.exit_code}, not {command.exit_code}\n{result.output}")
+            output = result.output or repr(result.exception)
+            failures.append(f"{command.text}: {result.exit_code}, not {command.exit_code}\n{output}")
     assert failures == []
 
 
