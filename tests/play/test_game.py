@@ -4,13 +4,13 @@ import random
 import re
 import shutil
 import time
-import tomllib
 from contextlib import suppress
 from pathlib import Path
 from typing import get_args
 
 import msgspec
 import pytest
+import tomli
 
 from chaosctl import api
 from chaosctl.experiment.library import experiment_names
@@ -109,7 +109,7 @@ def test_each_pattern_survives_random_moves_and_its_file_gives_the_same_history(
 @pytest.mark.conformance
 def test_every_shipped_pattern_and_service_opens():
     shutil.copytree(EXAMPLES, "examples")
-    documents = {str(file): tomllib.loads(file.read_text()) for file in Path("examples").rglob("*.toml")}
+    documents = {str(file): tomli.loads(file.read_text()) for file in Path("examples").rglob("*.toml")}
     examples = [name for name, keys in documents.items() if "system" in keys and "release" not in keys]
     for name in [*experiment_names(), *examples]:
         try:

@@ -7,6 +7,7 @@ import pytest
 
 from chaosctl.patterns import PATTERNS, load_pattern
 from chaosctl.reports.details.anomalies import found_anomalies
+from chaosctl.reports.details.tables import overall_value
 from chaosctl.reports.screen.of_run import screen_of
 from tests.patterns.expectations import AUTOMATIC_FAILOVER, EXPECTATIONS, NodeLoss
 from tests.reports.printed import cell_of, report_of, unwrapped
@@ -60,7 +61,9 @@ def check_screen(simulated, pattern, condition, expected, system="nodes = 3"):
 
     assert run.verdict.verdict == expected.verdicts.get(condition, "pass")
     if expected.cost and screen_of(run).table:
-        assert cell_of(run, expected.cost)
+        cost = overall_value(run, expected.cost)
+        says_nothing = cost.is_lower_bound and not cost.value  # As when a replica never returns.
+        assert bool(cell_of(run, expected.cost)) != says_nothing
     reports_lost_writes = any(anomaly.counted_as == "lost-writes" for anomaly in found_anomalies(run))
     assert reports_lost_writes == (condition in expected.loses_writes_under)
     if condition == "none":
