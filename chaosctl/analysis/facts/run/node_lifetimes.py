@@ -82,11 +82,17 @@ def released_nodes(recording: Recording) -> dict[int, tuple[str, ...]]:
 
 def unpaused_spans(recording: Recording, node: str, span: Span) -> list[Span]:
     """Return when a node could run, within a span in which it was up."""
-    pauses = []
+    return subtract_spans(span, _pauses_by_node(recording).get(node, []))
+
+
+@cached_per_recording
+def _pauses_by_node(recording: Recording) -> dict[str, list[Span]]:
+    pauses: dict[str, list[Span]] = {}
     for fault in fault_periods(recording, END_OF_TIME):
-        if fault.row.fault.stops_node_as == "paused" and node in fault.row.targets:
-            pauses.append((fault.start_ns, fault.release_ns))
-    return subtract_spans(span, pauses)
+        if fault.row.fault.stops_node_as == "paused":
+            for node in fault.row.targets:
+                pauses.setdefault(node, []).append((fault.start_ns, fault.release_ns))
+    return pauses
 
 
 @cached_per_recording
