@@ -114,7 +114,9 @@ TCC = (
                 old="await self.reply(audit, AuditOk(balances=await accounts.read_balances(self.database)))",
                 new="""
                 balances = await accounts.read_balances(self.database)
-                free = {account: balance - frozen.get(account, 0) for account, balance in balances.items()}
+                async with self.database.transaction("frozen") as transaction:
+                    frozen = await transaction.scan("reserved/", int)
+                free = {name: balance - frozen.get(f"reserved/{name}", 0) for name, balance in balances.items()}
                 await self.reply(audit, AuditOk(balances=free))
                 """,
             ),
