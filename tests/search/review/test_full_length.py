@@ -115,9 +115,9 @@ def test_majority_of_three_fails_only_while_two_nodes_are_down(simulate):
     [row] = document["designs"]
     assert row["verdict"] == "pass"
     assert row["year"]["bad_minutes"]["high"] < 0.1
-    # The time that the table leaves out also counts two faults of the same node, so it is half as much again.
+    # That is the time which the table leaves out.
     p = 2 * 4 * 3600 / YEAR_S
-    assert document["two_faults_s"] / YEAR_S == pytest.approx(1.5 * (3 * p**2 - 2 * p**3), rel=0.01)
+    assert document["two_faults_s"] / YEAR_S == pytest.approx(3 * p**2 - 2 * p**3, rel=0.01)
 
     # Each node throws a die with three sides, and each of the 27 results lasts for 10 s.
     p = 1 / 3

@@ -80,7 +80,9 @@ def assert_revivals_are_found(ids: str, seeds: range) -> None:
         found = {case.delete.key for case in resurrections_of(recording).cases}
         excused = {record.key for record in unjudged_records(recording)}
         revived = {records[name].key for name in service.revived if records[name].delete.outcome == "ok"}
-        assert found == revived - excused, seed
+        # A late update of an earlier holder of the ID may replace the revived value before any read has shown it.
+        ids_by_key = {record.key: frozenset(record.creates_by_id) for record in records.values()}
+        assert {ids_by_key[key] for key in found} == {ids_by_key[key] for key in revived - excused}, seed
         found_count += len(found)
     assert found_count > 0
 
