@@ -9,7 +9,7 @@ permissions:
 jobs:
   conformance:
     runs-on: ubuntu-latest
-    timeout-minutes: 120
+    timeout-minutes: 240
     container:
       image: debian:12
       options: --init --privileged --shm-size 4g  # Some faults need network namespaces and small disks.
