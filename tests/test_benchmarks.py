@@ -93,7 +93,7 @@ def test_the_page_shows_a_row_that_it_does_not_list_only_if_that_misses_its_goal
     assert "fast enough" not in page.read_text("utf-8")
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_crashing_script_fails_the_command_and_stores_nothing(bench, stored):
     assert bench("staleness", (Row("reads", 1 / count) for count in (1, 0))) != 0
     assert read_figures(stored) == []

@@ -25,7 +25,7 @@ def run_file(file):
     return chaosctl.run("e.toml", simulate=True, results="results")
 
 
-@pytest.mark.rows(ci=4)
+@pytest.mark.rows(ci=1)
 @pytest.mark.parametrize("number", range(48))
 def test_a_recount_agrees_with_the_numbers_and_the_verdicts(number):
     file = natural_file(number)

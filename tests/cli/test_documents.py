@@ -32,6 +32,7 @@ def run_json():
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=slice(0, None, 2))
 @pytest.mark.parametrize(
     ("definition", "command"),
     [

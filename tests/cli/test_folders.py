@@ -48,7 +48,7 @@ def test_a_folder_without_experiments_is_an_error_also_in_junit():
     assert (result.exit_code, [json.loads(line)["valid"] for line in result.stdout.splitlines()]) == (2, [False, True])
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.processes
 def test_simulations_run_side_by_side_and_ctrl_c_keeps_what_they_have_recorded():
     endless = 'duration = "1h"\nsystem.pattern = "raft"'

@@ -196,6 +196,7 @@ def test_every_search_term_names_existing_experiments():
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=slice(0, None, 2))
 @pytest.mark.parametrize(
     ("phrase", "kind", "name"),
     [

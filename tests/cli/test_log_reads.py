@@ -93,6 +93,7 @@ def test_a_page_reads_a_long_message_log_once(reads):
     assert (FOLDER / MESSAGES_FILE).stat().st_size > log_files.MIB
 
 
+@pytest.mark.conformance
 def test_several_runs_are_read_once_for_the_same_files_as_report_writes(reads):
     names = ("a", "b")
     write({f"{name}.toml": EXPERIMENT.format(pattern="paxos") for name in names})

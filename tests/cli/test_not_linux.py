@@ -52,7 +52,7 @@ def test_real_processes_are_refused_in_one_sentence(chaosctl, experiment):
     assert (result.returncode, result.stdout) == (ExitCode.UNKNOWN, "")
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.processes
 def test_json_is_utf_8_in_another_code_page(chaosctl):
     Path("it.toml").write_text(SHORT_PAXOS.replace("ask", "脑裂"), encoding="utf-8")

@@ -69,7 +69,7 @@ def ctrl_c_in_repeats(monkeypatch):
         monkeypatch.setattr(module, "simulate_once", lambda _plan: signal.raise_signal(signal.SIGINT))
 
 
-@pytest.mark.rows(ci=slice(0, None, 3))
+@pytest.mark.rows(ci=1)
 @pytest.mark.parametrize("name", FILES)
 @pytest.mark.parametrize("end", ["ctrl-c", "budget"])
 def test_without_its_repeats_a_run_keeps_its_verdict_and_claims_nothing(name, end, monkeypatch, request):
@@ -91,6 +91,7 @@ def test_without_its_repeats_a_run_keeps_its_verdict_and_claims_nothing(name, en
     assert "  Decide  " not in report.stdout
 
 
+@pytest.mark.rows(ci=slice(0, None, 2))
 @pytest.mark.parametrize(("runs", "control_count"), [(2, 1), (3, 3)])
 def test_single_faults_are_left_out_only_if_the_budget_covers_each(runs, control_count, monkeypatch):
     run("two-faults")

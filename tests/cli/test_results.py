@@ -28,6 +28,7 @@ NOT_PROSE = re.compile(
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=slice(0, None, 2))
 @pytest.mark.parametrize("chapter", CHAPTERS, ids=lambda chapter: chapter.stem)
 def test_each_number_in_the_text_is_a_result_or_a_setting_of_its_section(chapter):
     for section in chapter.read_text("utf-8").split("\n## "):

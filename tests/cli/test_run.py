@@ -74,7 +74,7 @@ def test_exit_code_and_plain_text_report_the_verdict(program, behaviour, code, h
     assert max(map(len, result.stdout.splitlines())) <= 80
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_expected_failure_exits_0(program):
     file = program.write(echo_experiment("wrong"))
     result = program.run("run", "--quiet", file, "--set", "expect.verdict=fail", "--set", 'expect.violates=["echo"]')
@@ -101,7 +101,7 @@ def test_failed_start_exits_3_with_the_nodes_stderr(program):
     assert program.run("report").returncode == 0
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_missing_program_exits_3(program):
     result = program.run("run", program.write(echo_experiment("correct", command=["./no-such-node"])))
     assert result.returncode == 3
@@ -208,7 +208,7 @@ def test_a_misspelt_script_gets_the_nearest_file(program):
     assert "Did you mean node.py?" in result.stderr
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_github_shows_an_input_error_at_its_line(program, monkeypatch):
     summary = program.folder / "summary.md"
     monkeypatch.setenv("GITHUB_ACTIONS", "true")

@@ -45,6 +45,7 @@ def test_a_sweep_that_passed_is_found_in_every_format(name, has_failed_before):
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=slice(0, None, 2))
 @pytest.mark.parametrize("failing", ["run --simulate", "sweep --seeds 2"])
 def test_a_sweep_that_passed_hides_no_earlier_failure_of_another_experiment(failing):
     write({"bad.toml": FAILING_EXPERIMENT})

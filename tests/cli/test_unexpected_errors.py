@@ -156,6 +156,7 @@ def test_damaged_run_is_an_input_error(file, chaosctl, tmp_path):
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=slice(0, None, 2))
 @pytest.mark.parametrize("name", LOG_FILES)
 def test_a_run_that_has_lost_rows_is_shown_but_not_judged(name, chaosctl, tmp_path):
     (tmp_path / "ask.toml").write_text(SHORT_PAXOS)
@@ -236,7 +237,7 @@ def test_exception_in_a_pattern_is_reported_as_a_bug(runtime, tmp_path):
     assert "sitecustomize.py, line 5" in verdict.read_text()
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.processes
 def test_exhausted_resource_in_a_node_is_not_a_bug(tmp_path):
     out_of_threads = BUGGY_FAILOVER.replace("return term / 0", """raise RuntimeError("can't start new thread")""")

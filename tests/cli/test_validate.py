@@ -101,7 +101,7 @@ def test_json_has_one_object_per_experiment(run_validate):
     ]
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.usefixtures("run_validate")
 def test_validation_imports_only_what_it_needs():
     code = """

@@ -147,7 +147,7 @@ def test_the_error_gives_all_lines_that_a_threshold_needs(threshold, rest, lines
     assert lines_that_it_needs(text + "\n".join(lines)) == []
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_the_advice_that_accepts_a_loss_includes_the_rate():
     text = file_of("primary-backup", LOSS_OF_PRIMARY, latency_ms=11, rest=LAGGING)
     screen = " ".join(invoke(text).stdout.split())

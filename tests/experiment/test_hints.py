@@ -107,6 +107,7 @@ def places_in(hint, path):
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=slice(0, None, 2))
 @pytest.mark.parametrize("mistakes", [misspellings, misplacements])
 @pytest.mark.parametrize("name", FILES)
 def test_a_wrong_key_gives_one_error_whose_hint_leads_back(name, mistakes):

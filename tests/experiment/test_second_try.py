@@ -230,6 +230,7 @@ def test_a_key_belongs_only_to_the_faults_that_accept_it(key, is_of_partition):
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=slice(0, None, 2))
 @pytest.mark.parametrize(
     ("pattern", "threshold"), [("raft", "availability <= 5%"), ("eventual", "convergence-time < 500ms")]
 )

@@ -41,7 +41,7 @@ def table(fault: str, name: str, start_ms: int, end_ms: int) -> str:
     return f'{{ name = "{name}", target = "n1", {KEYS_BY_FAULT[fault]}, {times} }}'
 
 
-@pytest.mark.rows(ci=slice(0, None, 3))
+@pytest.mark.rows(ci=1)
 @pytest.mark.thorough
 @pytest.mark.parametrize("second_end_ms", [600, 1300], ids=["nested", "outlasting"])
 @pytest.mark.parametrize(("first", "second"), list(product(KEYS_BY_FAULT, repeat=2)))

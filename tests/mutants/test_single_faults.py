@@ -75,7 +75,7 @@ def test_delayed_messages_arrive_before_the_run_ends(experiment):
 
 
 @pytest.mark.thorough
-@pytest.mark.rows(ci=slice(0, None, 3))
+@pytest.mark.rows(ci=1)
 @pytest.mark.parametrize("row", ROWS, ids=lambda row: row.bug)
 def test_listed_fault_fails_the_listed_checks(row):
     outcome = run_with_fault(row.experiment, parse_fault(row.fault), bugs_by_name()[row.bug])

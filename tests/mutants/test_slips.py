@@ -16,6 +16,7 @@ MAX_SEEDS = 5000
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=slice(0, None, 2))
 @pytest.mark.parametrize("slip", sorted(file.stem for file in FOLDER.glob("*.toml")))
 def test_a_schedule_by_hand_breaks_the_slip_and_not_the_protocol(simulate, slip):
     text = dump(load_file(FOLDER / f"{slip}.toml", catalogue()))

@@ -70,6 +70,7 @@ def test_latency_is_the_count_of_round_trips_and_syncs(pattern, factor, simulate
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=slice(0, None, 2))
 @pytest.mark.parametrize(
     ("pattern", "option", "expected"),
     [
@@ -85,6 +86,7 @@ def test_latency_with_other_options(pattern, option, expected, simulate):
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=slice(0, None, 2))
 @pytest.mark.parametrize("pattern", ["raft", "raft-election", "bully", "ring"])
 def test_client_does_not_wait_for_a_periodic_round_that_is_under_way(pattern, simulate):
     always_under_way = f"system.options.heartbeat_interval='{TRIP - 1}ms'"

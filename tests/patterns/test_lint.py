@@ -176,6 +176,7 @@ def _find(tree: ast.AST, *types: type[ast.AST]) -> list[ast.AST]:
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=slice(0, None, 2))
 @pytest.mark.parametrize("folder", sorted({path.parent for path in PATTERN_FILES}), ids=lambda folder: folder.name)
 def test_patterns_have_no_racy_sends(folder: Path) -> None:
     sources = {path.name: path.read_text() for path in PATTERN_FILES if path.parent == folder}

@@ -53,6 +53,7 @@ def run(condition, reaction, roles="dict", members=None):
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=slice(0, None, 2))
 @pytest.mark.parametrize(("condition", "reaction"), [("follows", REFUSE), ("follows and not is_late", IGNORE)])
 @pytest.mark.parametrize(("roles", "verdict"), [("dict", "pass"), ("AlwaysResponding", "fail")])
 def test_a_node_may_refuse_or_wait_unless_its_pattern_promises_more(condition, reaction, roles, verdict):

@@ -66,6 +66,7 @@ def test_a_transaction_pattern_passes_after_ten_times_the_outage_of_the_guide(si
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=slice(0, None, 2))
 @pytest.mark.parametrize("overrides", [[], ["workload.timeout=200ms"], ["workload.timeout=5s"]])
 def test_the_patience_of_clients_does_not_hide_an_outage(simulate, overrides):
     experiment = """

@@ -104,7 +104,7 @@ def test_idle_connections_do_not_lock_the_player_out():
         assert status_of(player, "frame") == 200
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_closing_the_terminal_saves_the_game(monkeypatch):
     monkeypatch.setenv("BROWSER", "true")
     terminal, output = os.openpty()

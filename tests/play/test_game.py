@@ -62,7 +62,7 @@ def random_command(chance, engine):
     )
 
 
-@pytest.mark.rows(ci=2)
+@pytest.mark.rows(ci=1)
 @pytest.mark.thorough
 @pytest.mark.parametrize("pattern", PATTERNS)
 def test_each_pattern_survives_random_moves_and_its_file_gives_the_same_history(pattern):
@@ -257,6 +257,7 @@ THRESHOLDS = 'expect.thresholds = [{ metric = "availability", min = "99%" }]'
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=slice(0, None, 2))
 @pytest.mark.parametrize(("line", "overrides"), [(THRESHOLDS, []), ("", [THRESHOLDS.replace(" = ", "=")])])
 def test_what_a_user_asks_of_the_system_holds_in_the_game_too(line, overrides):
     Path("mine.toml").write_text(f'grace = "3s"\nsystem.pattern = "single"\n{line}')
@@ -304,7 +305,7 @@ def test_the_timeline_of_a_game_shows_the_downtime_of_its_report():
     assert any(f" {shortest}–" in text for _, text, _ in picture.timeline)
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_the_card_names_a_loss_that_shows_only_when_the_faults_heal():
     with simulating("split-brain/no-quorum") as engine:
         go_to(engine, 1000)

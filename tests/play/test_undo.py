@@ -72,7 +72,7 @@ def test_undo_brings_back_an_armed_crash_that_had_struck_and_ended():
         assert engine.rows.faults == before != []
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_an_armed_crash_ends_at_its_move_even_if_the_load_makes_it_strike_earlier():
     with simulating("two-phase-commit") as engine:
         go_to(engine, 2000)

@@ -9,6 +9,7 @@ from chaosctl.recording.migration import migrate_document
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=slice(0, None, 2))
 @pytest.mark.parametrize("name", ["lease/no-fencing", "outbox/not-idempotent", "eventual/no-tombstones"])
 def test_an_old_verdict_gets_the_plurals_predicates_and_actors_of_a_new_one(simulated, tmp_path, name):
     text = (simulated(name).folder / "verdict.json").read_text()

@@ -23,6 +23,7 @@ def experiment(system, *faults, duration="2s"):
     return f"{settings}\nsystem = {{ {system} }}\nfaults = [{tables}]"
 
 
+@pytest.mark.rows(ci=slice(0, None, 2))
 @pytest.mark.parametrize(
     ("fault", "has_failed"),
     [
@@ -37,6 +38,7 @@ def test_only_a_failed_handover_is_reported(simulated, fault, has_failed):
     assert any(fact.time_ns in times_ns and "n3" in fact.text for fact in facts_of(run)) == has_failed
 
 
+@pytest.mark.rows(ci=slice(0, None, 2))
 @pytest.mark.parametrize("system", ['"primary-backup"', '"leader-workers", options.failover = "manual"'])
 def test_the_fault_that_a_standby_waits_for_promotes_it(simulated, system):
     crash = 'kind = "crash", target = "leader", at = "0.5s"'
@@ -81,6 +83,7 @@ def test_a_promoted_backup_is_not_called_the_leader_before_its_promotion(simulat
     assert not any("n2 (leader)" in fact.text for fact in facts)
 
 
+@pytest.mark.rows(ci=slice(0, None, 2))
 @pytest.mark.parametrize(("pattern", "role"), [("outbox", "participant"), ("orders", "stock")])
 def test_a_role_that_stops_every_node_is_pointed_out_and_the_advice_stops_one(simulated, pattern, role):
     def run_with(target):

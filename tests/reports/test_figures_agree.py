@@ -101,7 +101,7 @@ def the_only(pattern, texts):
     return min(first, default=None)
 
 
-@pytest.mark.rows(ci=2)
+@pytest.mark.rows(ci=1)
 @pytest.mark.parametrize("seed", range(56))
 def test_each_figure_has_one_value_in_all_formats(simulated, seed):
     experiment = draw_experiment(seed)

@@ -50,7 +50,7 @@ def draw_experiment(seed):
     return text, thresholds
 
 
-@pytest.mark.rows(ci=2)
+@pytest.mark.rows(ci=1)
 @pytest.mark.parametrize("seed", range(24))
 def test_all_formats_agree_with_the_screen(simulated, seed):
     text, thresholds = draw_experiment(seed)

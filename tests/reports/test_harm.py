@@ -326,6 +326,7 @@ def set_with_a_wipe(rng, *, is_stepwise, reader_count):
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=slice(0, None, 2))
 @pytest.mark.parametrize("seed", [*range(8), 16])
 @pytest.mark.parametrize(("is_stepwise", "reader_count"), [(True, 1), (True, 2), (False, 0), (False, 2)])
 def test_only_a_planted_cause_is_proven_and_it_is_never_ruled_out(judged, seed, is_stepwise, reader_count):

@@ -77,6 +77,7 @@ def test_every_error_of_a_pattern_names_its_timer_or_a_state(simulate, pattern):
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=slice(0, None, 2))
 @pytest.mark.parametrize("pattern", ["raft-election", "bully", "ring"])
 def test_a_follower_that_refuses_for_a_silent_leader_names_its_timer(simulate, pattern):
     """These use one text with and without a timer, so the test above cannot tell."""
@@ -101,7 +102,7 @@ def test_a_value_from_the_file_is_no_default(simulated):
     assert not costly_default(run)
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_lock_timeout_of_a_participant_reaches_the_client_with_its_grown_value(simulated):
     """A round trip of 60 ms makes the default of 50 ms three times as long."""
     assert "lock_timeout, 150 ms" in costly_default(simulated(CONTENDED))

@@ -105,6 +105,7 @@ def _own_files():
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=slice(0, None, 2))
 @pytest.mark.parametrize(
     ("settings", "counts"),
     [

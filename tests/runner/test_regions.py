@@ -115,6 +115,7 @@ def test_an_isolated_region_keeps_its_nodes_together_and_counts_as_one_side(simu
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=slice(0, None, 2))
 @pytest.mark.parametrize(
     ("ends", "latencies_ms"),
     [

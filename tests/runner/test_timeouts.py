@@ -167,6 +167,7 @@ def test_a_slow_type_of_message_leads_to_advice_that_works_and_to_no_failure(sim
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=slice(0, None, 2))
 @pytest.mark.parametrize(("latency", "is_warned"), [("120ms", True), ("40ms", False)])
 def test_the_first_screen_says_if_elections_cannot_succeed_in_time(tmp_path, latency, is_warned):
     """n1 and n2 are a majority, so the run passes in either case."""

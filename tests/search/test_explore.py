@@ -127,6 +127,7 @@ def test_an_interrupted_exploration_does_not_pass_and_is_resumed(workers):
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=slice(0, None, 2))
 @pytest.mark.parametrize(("pattern", "is_tolerated"), [("raft", False), ("single", True)])
 def test_a_request_is_duplicated_only_if_the_pattern_tolerates_that(workers, pattern, is_tolerated):
     workers.verdict_of = lambda _job: "pass"

@@ -69,7 +69,7 @@ def measurements(line):
     return {tuple(row[column] for column in columns) for row in rows if "node " not in row["slice"]}
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 @settings(
     max_examples=3,
     deadline=None,

@@ -71,7 +71,7 @@ def assert_survives_a_swarm(pattern, overrides, expected, size, tmp_path):
 
 
 @pytest.mark.thorough
-@pytest.mark.rows(ci=slice(0, None, 3))
+@pytest.mark.rows(ci=1)
 @pytest.mark.parametrize(
     ("pattern", "broken"),
     [
@@ -92,7 +92,7 @@ def test_swarm_finds_a_broken_variant(pattern, broken):
     assert any(run_seed(SeedJob(text, seed, swarm=True)).verdict == "fail" for seed in range(MAX_SEEDS))
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_restarted_primary_refuses_no_copy_of_a_write_that_it_has_done(simulate):
     text = """
     duration = "1500ms"

@@ -109,7 +109,7 @@ def test_node_that_is_cut_off_gets_further_writes():
     assert {(row.f, row.node) for row in sent} == {("write", "n2")}
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_offers_follow_what_the_file_lets_a_seed_choose():
     text = 'system.pattern = "tcc"\nswarm = { "system.pattern" = ["tcc", "single"], "network.latency" = ["300ms"] }'
     experiments = draws(text, seeds=10)

@@ -109,7 +109,7 @@ def test_seeds_draw_different_subsets_of_the_faults():
     assert len(subsets) > 40
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_seeds_draw_different_times_and_strengths():
     losses = draw_faults("loss")
     assert len({loss.at for loss in losses}) == len(losses)
@@ -122,7 +122,7 @@ def test_seeds_draw_different_times_and_strengths():
     assert all(0.15 <= probability <= 0.3 for probability in probabilities)  # The file's, or down to half.
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_some_link_faults_are_narrowed():
     total_losses = [loss for loss in draw_faults("loss") if loss.probability == 1]
     assert any(loss.message for loss in total_losses)
@@ -144,7 +144,7 @@ def test_explicit_endpoints_are_kept():
     assert len({fault.message for fault in drawn}) > 2
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_some_seeds_hit_one_node_with_all_their_faults():
     single_nodes = {"random", "n1", "n2", "n3", "n4"}
     targets_of_all_seeds = set()
@@ -255,7 +255,7 @@ def test_faults_active_from_the_start_stay():
         assert draw_plan(load(MANY_FAULTS, catalogue()), seed).experiment.faults[0].name == "lossy"
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_dropped_predecessor_gives_a_start_time():
     text = """
 name = "x"

@@ -127,7 +127,7 @@ def test_explore_fails_a_threshold_that_forbids_damage_and_leaves_a_file_that_re
 
 
 @pytest.mark.thorough
-@pytest.mark.rows(ci=slice(0, None, 3))
+@pytest.mark.rows(ci=1)
 @pytest.mark.parametrize(
     ("threshold", "is_tried"),
     [

@@ -14,6 +14,7 @@ class Node:
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=slice(0, None, 2))
 @pytest.mark.parametrize("generation", [0, 1])
 def test_a_run_that_has_survived_a_collection_is_freed_later(generation):
     with garbage_collector.paused():

@@ -59,7 +59,7 @@ def test_half_downtime_gives_half_availability(simulate, grace_s):
     assert run.metric("recovery-after-fault") == 0
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_faults_do_not_change_the_request_schedule(simulate):
     def request_schedule(faults):
         calls = workload_calls(simulate(experiment_text(faults, nodes=3)).finished.recording)

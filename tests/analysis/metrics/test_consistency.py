@@ -119,7 +119,7 @@ def test_skewed_clocks_lose_exactly_the_writes_that_an_earlier_timestamp_outrank
 
 
 @pytest.mark.thorough
-@pytest.mark.rows(ci=2)
+@pytest.mark.rows(ci=1)
 @pytest.mark.parametrize("latency", ["1ms", "30ms"])
 @pytest.mark.parametrize("replicas", ["n=3", "n=2", "n=2 ask=quorum"])
 def test_exact_clocks_give_stale_reads_but_lose_no_write(simulate, replicas, latency):

@@ -124,6 +124,7 @@ def test_an_overload_that_ends_only_with_the_load_is_a_lower_bound(simulate):
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=slice(0, None, 2))
 @pytest.mark.parametrize("dead_keys", [2, 5, 8])
 @pytest.mark.parametrize("seed", range(3))
 def test_a_dead_shard_is_a_share_over_a_period(dead_keys, seed):

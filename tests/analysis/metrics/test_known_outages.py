@@ -152,6 +152,7 @@ def test_no_latency_brings_the_upper_bound_below_the_truth(outage, load, mean_ms
     assert_not_flattered(Measured("downtime", record(requests, [outage.fault] if has_fault else [])), outage.seconds)
 
 
+@pytest.mark.conformance
 @examples
 @given(LONG_OUTAGES, EVEN_WRITES, TIMEOUTS_MS, harmless_faults(), st.data())
 def test_successful_reads_do_not_shorten_an_outage_of_writes(outage, load, timeout_ms, others, data):
@@ -178,6 +179,7 @@ def test_a_few_errors_nearby_do_not_shorten_an_outage(outage, load, has_fault, d
     assert Measured("downtime", run).find().bounds[0] > 0.8 * outage.seconds
 
 
+@pytest.mark.conformance
 @examples
 @given(LONG_OUTAGES, st.integers(200, 1000), EVEN_WRITES)
 def test_a_rare_kind_that_fails_in_two_outages_does_not_join_them(first, calm_ms, load):
@@ -189,6 +191,7 @@ def test_a_rare_kind_that_fails_in_two_outages_does_not_join_them(first, calm_ms
     assert (value.extra["outages"], value.extra["total_s"]) == (2, pytest.approx(first.seconds + 0.5, rel=0.2))
 
 
+@pytest.mark.conformance
 @examples
 @given(LONG_OUTAGES, loads(rate=10, arrivals="even", weights=(1, 0, 0)), st.integers(1, 400), st.booleans())
 def test_a_command_that_ends_an_outage_neither_shortens_it_nor_is_blamed(outage, load, after_ms, is_crash_brief):
@@ -287,6 +290,7 @@ def with_slow_responses(requests, nodes, delay_ms, until_ms):
     return delayed
 
 
+@pytest.mark.conformance
 @examples
 @example(320, "reject", Load(40, "poisson", (19, 1, 0), nodes=3, seed=384), 379)  # A delayed response ends the gap.
 @given(st.integers(300, 1500), SYMPTOMS, THREE_NODES, st.integers(100, 900))
@@ -319,6 +323,7 @@ def test_a_harmless_crash_amid_slow_responses_is_no_outage(nodes, load, delay_ms
     assert Measured("downtime", run).find().value == 0
 
 
+@pytest.mark.conformance
 @examples
 @given(THREE_NODES, st.integers(50, 600), st.integers(100, 900), st.integers(1, 6), SYMPTOMS, st.data())
 def test_a_brief_delay_is_no_outage_while_another_node_is_down(load, amount_ms, length_ms, hops, symptom, data):

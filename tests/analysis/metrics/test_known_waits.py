@@ -272,6 +272,7 @@ RUN_WITH_ONE_WAIT = {
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=slice(0, None, 2))
 @pytest.mark.parametrize("name", RUN_WITH_ONE_WAIT)
 @given(random=RANDOMS)
 def test_a_time_is_exact_unless_it_never_ended_or_needed_the_repair(name, random):

@@ -232,7 +232,7 @@ def test_a_low_final_sum_proves_only_the_lag_of_the_newest_increment():
     assert measure(run, "convergence-time") == at_least(0.09)  # From 210 ms to 300 ms.
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_a_node_that_lacks_the_element_to_remove_has_answered(simulate):
     run = simulate("eventual/set-partition")
     assert run.metric("availability", f="remove") == 1

@@ -19,7 +19,7 @@ def split(threshold, regions='["east", "west"]', reads=0.5):
     """
 
 
-@pytest.mark.rows(ci=slice(0, None, 3))
+@pytest.mark.rows(ci=1)
 @pytest.mark.parametrize(
     ("threshold", "result"),
     [
@@ -45,6 +45,7 @@ def test_each_region_gets_probes_of_rare_writes(simulated):
     assert run.metrics.find("downtime", f="write", region="east").upper_bound < 1.5
 
 
+@pytest.mark.rows(ci=slice(0, None, 2))
 @pytest.mark.parametrize("selector", ["in east", "on the majority side"])
 def test_a_limit_that_selects_clients_counts_only_those(simulated, selector):
     run = simulated(split(f'"downtime < 1500ms {selector}"'))
@@ -52,6 +53,7 @@ def test_a_limit_that_selects_clients_counts_only_those(simulated, selector):
     assert "minority" not in gate_of(run)[0].value
 
 
+@pytest.mark.rows(ci=slice(0, None, 2))
 @pytest.mark.parametrize(("regions", "is_left_out"), [("[]", True), ('["east"]', False)])
 def test_the_row_says_if_isolated_clients_do_not_count(simulated, regions, is_left_out):
     run = simulated(split('"downtime < 1500ms"', regions))

@@ -187,6 +187,7 @@ def test_each_name_to_review_is_repeated_once_and_after_the_plan(workers, monkey
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=slice(0, None, 2))
 @pytest.mark.parametrize("workers", [1, 2, 4])
 def test_a_suspect_is_printed_and_then_confirmed_before_any_other_trial(workers):
     for seed in range(15):

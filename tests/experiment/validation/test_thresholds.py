@@ -140,6 +140,7 @@ def test_metric_that_a_program_never_has_is_rejected_and_not_suggested(metric, s
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=slice(0, None, 2))
 @pytest.mark.parametrize(
     ("pattern", "options"),
     [

@@ -50,7 +50,7 @@ def test_majority_rule_prevents_double_spending(case, simulate):
     )
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_evidence_names_the_lost_writes(simulate):
     run = simulate("split-brain/no-quorum")
     check = run.finished.verdict.checks["durability"]
@@ -69,7 +69,7 @@ def test_no_side_works_without_a_majority(case, simulate):
     assert simulate(f"split-brain/{case}majority-quorum", seed=2).metric("availability", phase="faults") < 0.2
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_with_a_tie_breaker_only_its_half_serves(simulate):
     run = simulate("split-brain/even-split-tie-breaker", seed=2)
     recording = run.finished.recording

@@ -84,6 +84,7 @@ def test_an_emptied_follower_is_refilled(operate):
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=slice(0, None, 2))
 @pytest.mark.parametrize("load", ["rate = 60", 'rate = 60, arrivals = "poisson"', "clients = 5"])
 def test_a_node_has_clients_only_while_it_is_a_member(simulate, load):
     text = CLUSTER.replace("workload.rate = 30", f'workload = {{ {load} }}\nnetwork.latency = "10ms"')

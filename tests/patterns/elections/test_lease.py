@@ -169,6 +169,7 @@ workload.rate = 10
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=slice(0, None, 2))
 @pytest.mark.parametrize(
     ("target", "drift", "is_paused", "overlaps"),
     [

@@ -296,7 +296,7 @@ def test_pre_vote_prevents_disruption_by_a_returning_follower(simulate):
     )
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_leader_that_receives_nothing_blocks_clients_until_check_quorum(simulate):
     unchecked = simulate("raft-election/deaf-leader-unchecked", seed=2)
     checked = simulate("raft-election/deaf-leader", seed=2)

@@ -182,7 +182,7 @@ def test_mean_token_count_is_n_times_harmonic_n(simulate):
     assert Fraction(sum(counts), len(counts)) == 4 * harmonic
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_side_with_a_minority_elects_and_refuses(simulate):
     run = simulate("ring/leader-in-minority", seed=3)
     assert run.verdict == "pass"

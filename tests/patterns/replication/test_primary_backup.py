@@ -118,7 +118,7 @@ async def test_transfer_that_comes_late_undoes_nothing():
 # Whole runs.
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_asynchronous_failover_loses_writes(simulate):
     run = simulate("primary-backup/asynchronous")
     assert "linearizable" in run.violated

@@ -26,7 +26,7 @@ def test_eventual_store_with_exact_clocks_is_as_stale_but_loses_nothing(simulate
     assert run.metric("lost-writes") == 0
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_quorum_store_is_consistent_and_serves_the_majority(simulate):
     run = simulate("cap/quorum-register")
     assert run.verdict == "pass"

@@ -49,7 +49,7 @@ def test_abort_is_counted_under_its_cause(experiment, cause, overrides, simulate
         assert client_errors <= {"temporarily-unavailable", "connection-refused"}  # The latter is a crash.
 
 
-@pytest.mark.rows(ci=slice(0, None, 3))
+@pytest.mark.rows(ci=1)
 @pytest.mark.parametrize(
     "experiment",
     ["two-phase-commit/order-crash", "two-phase-commit/read-only", "tcc/order-crash", "saga/order-crash"],

@@ -23,6 +23,7 @@ def run_with_disk_loss(tmp_path, pattern, options, disk, seed):
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=slice(0, None, 2))
 @pytest.mark.parametrize(
     ("pattern", "options", "disk"),
     [

@@ -72,7 +72,7 @@ def test_listed_experiment_uses_its_pattern(row_id, pattern, case):
     assert f'pattern = "{pattern}"' in text, row_id
 
 
-@pytest.mark.rows(ci=slice(0, None, 3))
+@pytest.mark.rows(ci=1)
 @pytest.mark.thorough
 @pytest.mark.parametrize(("row_id", "pattern", "case"), cases_of_all_rows(schedules=True))
 def test_schedule_of_the_matrix_happens_and_passes(row_id, pattern, case):

@@ -111,6 +111,7 @@ def test_only_the_missing_consumer_gets_a_redelivery(simulate):
     assert not run.events("absorbed")  # The order service had acknowledged its part.
 
 
+@pytest.mark.conformance
 def test_payment_without_funds_becomes_a_dead_letter(simulate):
     run = simulate("transactional-message/order-unpaid")
     assert run.verdict == "unknown", run.why

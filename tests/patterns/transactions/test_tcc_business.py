@@ -13,7 +13,7 @@ def _install_deducting_pattern(install):
     install("deducting", "tests.patterns.transactions.tcc_deductions:DEDUCTING")
 
 
-@pytest.mark.rows(ci=slice(0, None, 3))
+@pytest.mark.rows(ci=1)
 @pytest.mark.parametrize("name", ["no-fault", "lossy", "coordinator-crash", "resource-crash", "order-crash"])
 def test_second_business_passes_what_the_first_does(name, simulate):
     run = simulate(f"tcc/{name}", overrides=['system.pattern="deducting"'])

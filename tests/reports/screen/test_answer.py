@@ -91,7 +91,7 @@ def test_an_exit_comes_first_with_its_error_in_one_piece_although_the_data_is_un
     assert error in second
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_the_late_replies_of_a_delay_are_no_trouble(simulated):
     run = simulated("""
         seed = 1

@@ -139,6 +139,7 @@ def run_own_check(simulated, damage):
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=slice(0, None, 2))
 @pytest.mark.parametrize(
     ("damage", "words"), [("", "Seat 7 has two tickets"), ('.with_damage(Damage(2, "seat", "sold twice"))', "2 seats")]
 )
@@ -174,7 +175,7 @@ def test_a_backlog_that_still_drains_is_no_loss(simulated, system):
 
 
 @pytest.mark.thorough
-@pytest.mark.rows(ci=slice(0, None, 3))
+@pytest.mark.rows(ci=1)
 @pytest.mark.parametrize(
     ("system", "group", "verdict", "has_majority"),
     [
@@ -251,6 +252,7 @@ def test_an_isolated_minority_is_not_said_to_lose_only_one_kind_of_operation(sim
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=slice(0, None, 2))
 @pytest.mark.parametrize("order", [1, -1])
 def test_an_outage_has_all_faults_that_began_together_and_no_earlier_one(simulated, order):
     early = '{ kind = "delay", to = "clients", amount = "1ms", at = "500ms", duration = "2s" }'
@@ -273,6 +275,7 @@ def test_a_threshold_on_lost_writes_blames_the_fault_that_lost_them(proven):
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=slice(0, None, 2))
 @pytest.mark.parametrize(("f", "is_fault_blamed"), [("read", True), ("write", False)])
 def test_a_fault_is_blamed_unless_the_operations_of_the_threshold_miss_it_anyway(proven, f, is_fault_blamed):
     """Nine in ten operations are reads, so only the writes never reach the throughput."""

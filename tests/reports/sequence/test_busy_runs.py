@@ -37,6 +37,7 @@ def test_a_busy_excerpt_traces_less_and_still_shows_the_failover(run, monkeypatc
     assert_has_rows(rows_as_text(run), story)
 
 
+@pytest.mark.conformance
 def test_the_states_at_a_few_times_are_those_that_all_events_give(run):
     recording = run.recording
     nodes = set(recording.info.nodes)

@@ -98,6 +98,7 @@ network = { latency = "10ms" }
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=slice(0, None, 2))
 @pytest.mark.parametrize("seed", range(6))
 def test_timeline_diagram_and_metric_show_the_ballot_that_chose_the_value(simulated, seed):
     run = simulated(f"seed = {seed}{PROPOSERS}")

@@ -36,7 +36,7 @@ BUGS = {
 """The rows that follow from the source of each broken variant, in this order."""
 
 
-@pytest.mark.rows(ci=3)
+@pytest.mark.rows(ci=1)
 @pytest.mark.thorough
 @pytest.mark.parametrize("name", BUGS)
 def test_a_diagram_shows_the_planted_bug(shipped, name):

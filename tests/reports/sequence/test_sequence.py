@@ -172,7 +172,7 @@ def test_diagram_has_the_rows_of_the_textbook_figure(shipped, name):
     assert_has_rows(rows_as_text(shipped), FIGURES[name])
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_diagram_follows_one_of_many_transactions(simulated):
     lines = rows_as_text(simulated("two-phase-commit/coordinator-crash"))
     assert sum(line.startswith("client>") for line in lines) == 1
@@ -224,7 +224,7 @@ def test_captions_name_fields_as_the_logs_do():
     assert not unknown_fields
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_no_row_belongs_to_another_operation(simulated):
     """Another transfer is parked just after the restart."""
     assert rows_as_text(simulated("outbox/sender-crash"))[-2:] == ["n3 commits", "n3>n1 delivered"]
@@ -256,6 +256,7 @@ def test_restart_is_ours_unless_the_file_has_it(simulated, end, is_ours):
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=slice(0, None, 2))
 @pytest.mark.parametrize("nth", [1, 40])
 def test_diagram_shows_the_exchange_in_which_a_trigger_fired(simulated, nth):
     when = f'when = {{ message = "commit", nth = {nth} }}'

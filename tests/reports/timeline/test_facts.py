@@ -166,6 +166,7 @@ def degraded(fails):
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=slice(0, None, 2))
 @pytest.mark.parametrize("seed", range(10))
 def test_chance_streaks_are_told_as_one_degraded_period(store, seed):
     failing = set(random.Random(seed).sample(range(1000, 2500, 20), 45))  # Of 75.

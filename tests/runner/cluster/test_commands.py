@@ -114,7 +114,7 @@ def test_a_server_that_the_end_command_starts_can_go_on_writing_its_log(program)
     assert wait_for_leftovers(program.mark) == []
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_a_hanging_end_command_makes_the_verdict_unknown(run_nodes):
     fault = command_fault(start=["true"], end=["sleep", "600"], timeout="1s")
     run = run_nodes("correct", recovery_timeout="100ms", more=fault)

@@ -184,6 +184,7 @@ def test_a_real_system_refuses_the_table_with_its_line(system, problem):
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=slice(0, None, 2))
 @pytest.mark.parametrize(("rate", "expected"), [(90, "pass"), (115, "unknown")])
 def test_a_queue_that_still_grows_is_an_overload_although_all_answers_are_in_time(simulate, rate, expected):
     """At 115 per second, the queue is about 150 long after 10 s, which takes 1.5 s."""

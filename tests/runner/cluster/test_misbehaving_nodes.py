@@ -145,7 +145,7 @@ def test_a_node_that_hangs_without_any_fault_is_named(run_nodes):
     assert 'n2 remained unavailable for "echo" requests, although' in run.finished.verdict.checks["progress"].why
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_verbose_streams_the_stderr_of_nodes(program):
     file = program.write(echo_experiment("log", duration=f"{HANG_TIMEOUT_S}s"))
     process = program.start("run", "--verbose", file)
@@ -171,7 +171,7 @@ def test_responses_without_a_newline_are_named_as_the_cause(run_nodes):
     assert not list(node_problems(read_run(run.finished.folder)))  # The check's evidence has the line already.
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_on_exit_restart_keeps_a_node_serving_and_is_throttled(run_nodes):
     """Each life of the node answers once. The run goes on until it has seen several answers."""
     run = run_nodes("one-shot", on_exit="restart", nodes=1, duration="600ms", recovery_timeout="60s")
@@ -250,6 +250,7 @@ restart_after = "100ms"
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=slice(0, None, 2))
 @pytest.mark.parametrize(
     ("behaviour", "problems", "why"),
     [

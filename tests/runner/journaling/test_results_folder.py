@@ -47,6 +47,7 @@ def run_with_tmpfs(program):
     return run
 
 
+@pytest.mark.conformance
 @pytest.mark.linux
 def test_a_read_only_results_folder_is_named_before_anything_starts(program, run_with_tmpfs):
     file = program.write(echo_experiment("correct"))
@@ -75,6 +76,7 @@ def test_a_full_disk_ends_the_run_and_leaves_it_readable(program, run_with_tmpfs
     assert result.returncode == 0
 
 
+@pytest.mark.conformance
 @pytest.mark.linux
 def test_a_disk_filled_by_stderr_ends_the_run_cleanly(program, run_with_tmpfs):
     file = program.write(echo_experiment("flood-stderr", duration="60s"))

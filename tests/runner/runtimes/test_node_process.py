@@ -152,6 +152,7 @@ def test_node_reports_an_armed_point_and_then_crashes(start_node, tmp_path):
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=slice(0, None, 2))
 @pytest.mark.parametrize(
     ("pattern", "settings", "message"),
     [

@@ -159,7 +159,7 @@ def test_shares_above_one_are_rejected():
         plan_of('duration = "1s"\nsystem.pattern = "raft"\nworkload.options.deletes = 0.6\n')
 
 
-@pytest.mark.rows(ci=2)
+@pytest.mark.rows(ci=1)
 @pytest.mark.thorough
 @pytest.mark.parametrize(
     "system",
@@ -214,6 +214,7 @@ def test_a_tombstone_wins_even_if_the_clock_of_its_node_is_behind(simulate):
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=slice(0, None, 2))
 @pytest.mark.parametrize(("broken", "exit_code"), [("", 0), ("ack-before-fsync", 1)])
 def test_the_model_checker_judges_a_store_that_deletes(broken, exit_code, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)

@@ -82,7 +82,7 @@ def test_no_write_is_sent_twice_and_clients_return(simulate, kind):
     assert max(call.due_ns for call in moved) < 5.2 * NS_PER_S
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_a_paused_node_has_recent_requests_when_it_resumes(simulate):
     """Otherwise nothing would show that an old leader serves after its pause."""
     recording = simulate(RAFT, overrides=[faults('kind = "pause", target = "n2"')]).finished.recording
@@ -121,7 +121,7 @@ def test_clients_find_a_node_that_recovers_while_no_other_works(simulate):
     assert all(call.is_in_time for call in late)
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_no_probes_add_to_the_load_while_no_node_works(simulate):
     recording = simulate(RAFT, overrides=[faults('kind = "pause", target = "all"')]).finished.recording
     assert not [call for call in calls_of(recording) if call.invoked.probe and 2.5 < call.due_ns / NS_PER_S < 5]

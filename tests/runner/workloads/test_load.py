@@ -70,6 +70,7 @@ def test_only_poisson_arrivals_have_a_variance_equal_to_their_mean(arrivals, dis
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=slice(0, None, 2))
 @pytest.mark.parametrize(("arrivals", "same_share"), [("even", 0), ("poisson", 1 / 3)])
 def test_only_poisson_users_choose_their_nodes_independently(simulate, arrivals, same_share):
     run = simulate(SINGLE + f'workload = {{ rate = 150, arrivals = "{arrivals}" }}', overrides=["system.nodes=3"])

@@ -37,6 +37,7 @@ def probes_of(run):
     return [call for call in calls_of(run.recording) if call.invoked.steady]
 
 
+@pytest.mark.conformance
 def test_rare_reads_are_probed_if_a_limit_needs_them(simulate):
     plain = simulate(RARE_READS, seed=1).finished
     limited = simulate(RARE_READS, seed=1, overrides=[LIMIT]).finished
@@ -74,6 +75,7 @@ def test_probes_use_only_the_keys_of_the_file_if_it_allows_no_others(simulate):
     assert {call.invoked.value[0] for call in probes_of(run)} == set(range(5))
 
 
+@pytest.mark.rows(ci=slice(0, None, 2))
 @pytest.mark.parametrize(("target", "result"), [("leader", "pass"), ("majority", "fail")])
 def test_a_limit_on_a_rare_cas_is_decided(simulate, target, result):
     experiment = RARE_CAS.replace('"leader"', f'"{target}"').replace('after = "1s"', 'after = "1800ms"')
@@ -98,11 +100,13 @@ def test_probes_without_keys_violate_no_check(simulate, pattern, options, kinds)
     assert run.verdict.verdict == "pass"
 
 
+@pytest.mark.conformance
 def test_writes_that_are_not_rare_get_no_probes(simulate):
     run = simulate(RARE_WRITES, seed=1, overrides=[LIMIT, "workload={ rate = 100, options.reads = 0.6 }"]).finished
     assert [call for call in probes_of(run) if call.invoked.f != "read"] == []
 
 
+@pytest.mark.rows(ci=slice(0, None, 2))
 @pytest.mark.parametrize(("w", "result"), [(3, "fail"), (1, "pass")])
 def test_a_closed_loop_probes_its_rare_writes(simulate, w, result):
     load = "workload={ clients = 3, options.reads = 0.99999 }"

@@ -84,7 +84,7 @@ def test_an_old_baseline_is_read_whole_and_never_rewritten(file):
     assert file.read_text() == text
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_a_redefined_metric_is_named_in_each_export_and_never_worse():
     edit(SIMULATED, lambda content: content["metrics"].update({"failover-time/all": [0.001] * 20}))
 

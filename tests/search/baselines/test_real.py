@@ -90,6 +90,7 @@ def test_unchanged_code_passes_19_of_20_jobs(service):
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=slice(0, None, 2))
 @pytest.mark.parametrize(
     ("before", "change"),
     [

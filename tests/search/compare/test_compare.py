@@ -380,7 +380,7 @@ def test_cap_is_one_picture():
     assert all(cells["multi-paxos"][cell] < cells["eventual"][cell] == 1 for cell in during)
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.processes
 def test_runs_on_processes_are_kept_below_the_comparison(arguments):
     command = run_compare(*arguments, "--vary", "system.nodes=1,2", "--seeds", 1, "--processes", "--json")

@@ -201,6 +201,7 @@ def test_other_metric_is_judged_on_the_whole_fault():
     assert (cell["verdict"], cell["skipped_s"], cell["simulated_s"]) == ("pass", 0, [300])
 
 
+@pytest.mark.conformance
 def test_one_cell_runs_at_its_full_length():
     Path("pair.toml").write_text("""
         workload.rate = 4

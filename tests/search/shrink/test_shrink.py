@@ -99,7 +99,7 @@ def test_only_what_the_failure_needs_is_left(shrunk: ShrinkResult) -> None:
     assert 1 <= len(minimal.workload.script) <= 3
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_result_fails_until_the_bug_is_fixed(shrunk: ShrinkResult, tmp_path: Path) -> None:
     file = save(shrunk, tmp_path)["file"]
     assert CliRunner().invoke(app, ["run", "--simulate", "-q", file]).exit_code == 1

@@ -135,6 +135,7 @@ def test_check_may_ask_for_an_event_late():
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=slice(0, None, 2))
 @pytest.mark.parametrize(("result", "verdict"), [("violated", "fail"), ("passed", "unknown")])
 def test_check_that_reads_messages_can_fail_but_not_pass(result, verdict):
     write_toy_with_check(f"return {result}(f'Both, after {{len(list(recording.messages()))}} messages.')")
@@ -142,6 +143,7 @@ def test_check_that_reads_messages_can_fail_but_not_pass(result, verdict):
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=slice(0, None, 2))
 @pytest.mark.parametrize(("timers", "verdict"), [(1, "pass"), (2, "fail")])
 def test_other_random_draws_are_tried_within_named_bounds(timers, verdict):
     write_toy(work("draw = self.random.random()\nawait self.sleep(1)\nawait self.sleep(1)\nassert draw < 0.7"))

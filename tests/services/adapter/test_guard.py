@@ -137,7 +137,7 @@ write(address)
     assert re.findall(r"tried to reach (\S+),", output) == [f"127.0.0.1:{port}"]
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_other_connections_stop_nothing_and_only_an_unguarded_run_warns(server, capsys):
     progress.warn.cache_clear()
     with socket.create_connection(("127.0.0.1", server.getsockname()[1])):

@@ -75,7 +75,7 @@ def error(mode, duration="800ms"):
 @pytest.mark.thorough
 @pytest.mark.processes
 @needs_filter
-@pytest.mark.rows(ci=2)
+@pytest.mark.rows(ci=1)
 @pytest.mark.parametrize(
     ("behaviour", "expected"),
     [("ignores", "fail: durability"), ("exits", "pass"), ("stays-down", "fail: progress: n1 could not restart")],

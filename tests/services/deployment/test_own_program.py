@@ -121,7 +121,7 @@ operations.cas = {{ put = "/kv/{{key}}", body = {{ old = "{old}", value = "{{to|
 """
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_a_store_of_texts_passes(run):
     finished = run(operations())
     assert finished.verdict.checks["linearizable"].result == "pass"
@@ -129,6 +129,7 @@ def test_a_store_of_texts_passes(run):
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=slice(0, None, 2))
 @pytest.mark.parametrize(
     ("keys", "operation", "field", "advice"),
     [(operations(value="{value}"), "write", "value", "value"), (operations(old="{from}"), "cas", "old", "from")],

@@ -117,13 +117,13 @@ def test_every_node_is_isolated_while_others_restart():
     assert {cut.groups[0][0] for cut, _crash in pairs} == {"n1", "n2", "n3"}
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_steps_of_the_default_plan_hit_other_nodes_too():
     held = {fault.source for fault in drawn_faults(STORE) if isinstance(fault, Delay) and not fault.amount}
     assert held - {"n1"}
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_safe_actions_are_drawn_for_several_nodes_and_others_never():
     actions = 'actions = { compact = { post = "/compact" }, wipe = { post = "/wipe", exclude = true } }'
     drawn = [fault for fault in drawn_faults(STORE + actions) if isinstance(fault, Operator)]
@@ -131,7 +131,7 @@ def test_safe_actions_are_drawn_for_several_nodes_and_others_never():
     assert len({fault.target for fault in drawn}) > 1
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_replicas_get_faults_between_them_unless_their_service_is_left_out():
     faults = drawn_faults(APPLICATION)
     links = [fault for fault in faults if isinstance(fault, Partition) and fault.shape == "link"]
@@ -155,7 +155,7 @@ def test_drawn_steps_keep_what_forbids_damage_and_accept_the_losses_of_the_file(
     assert experiment.accepted_lost_writes > 5
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_a_duration_that_stretches_the_default_plan_stretches_the_steps():
     def shortest_partition_s(*overrides):
         return min(fault.duration.low for fault in drawn_faults(STORE, *overrides) if isinstance(fault, Partition))

@@ -111,7 +111,7 @@ def test_the_operations_decide_the_workload_and_its_checks(operations, workload,
 
 
 @pytest.mark.thorough
-@pytest.mark.rows(ci=slice(0, None, 3))
+@pytest.mark.rows(ci=1)
 @pytest.mark.parametrize("workload", INTERFACES)
 @pytest.mark.parametrize("leader", ["", 'leader = { get = "/leader" }'], ids=["no leader", "leader"])
 def test_own_faults_get_the_checks_of_the_default_plan_with_every_promise(workload, leader):
@@ -140,6 +140,7 @@ def checks_of_server(kind, workload, lines="", system=""):
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=slice(0, None, 2))
 @pytest.mark.parametrize("kind", [kind for kind in SYSTEMS if load_system(kind).workloads])
 def test_a_server_has_the_same_checks_with_any_faults_and_with_a_promise_about_its_disk(kind):
     crash = 'faults = [{ kind = "crash", target = "n1", at = "1s", duration = "1s" }]'

@@ -121,6 +121,7 @@ with socket.create_connection((sys.argv[1], 80)) as first:
 """
 
 
+@pytest.mark.rows(ci=slice(0, None, 2))
 @pytest.mark.parametrize(("loses_power", "arrives"), [(False, "b'b'"), (True, "nothing")])
 @pytest.mark.usefixtures("mark")
 def test_a_power_cut_drops_unsent_data(loses_power, arrives):

@@ -142,6 +142,7 @@ def is_distinct(items) -> bool:
     return len(set(items)) == len(items)
 
 
+@pytest.mark.conformance
 @many_examples
 @given(queue_histories())
 def test_a_queue_fails_if_nothing_explains_its_history_and_passes_if_all_came_out(history):

@@ -202,6 +202,7 @@ def test_the_shortest_cycle_is_reported() -> None:
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=slice(0, None, 2))
 @pytest.mark.parametrize("workload", ["list-append", "rw-register"])
 @pytest.mark.parametrize("is_strict", [False, True])
 def test_serializability_agrees_with_brute_force(workload: str, is_strict: bool) -> None:
@@ -223,6 +224,7 @@ def test_serializability_agrees_with_brute_force(workload: str, is_strict: bool)
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=slice(0, None, 2))
 @pytest.mark.parametrize("workload", ["list-append", "rw-register"])
 @pytest.mark.parametrize("level", [level for level in SNAPSHOT if "snapshot" in level])
 def test_snapshot_isolation_agrees_with_brute_force(workload: str, level: str) -> None:

@@ -94,6 +94,7 @@ def test_an_order_that_is_shown_explains_every_answer(name):
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=slice(0, None, 2))
 @pytest.mark.parametrize("name", GENERATORS)
 def test_the_shortest_invalid_prefix_is_minimal(name):
     model = model_of(name)

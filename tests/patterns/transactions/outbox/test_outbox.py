@@ -19,6 +19,7 @@ SEEDS_WITH_CONCURRENT_DAMAGE = [12, 14, 17]
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=slice(0, None, 2))
 @pytest.mark.parametrize("seed", SEEDS_WITH_AMBIGUOUS_AMOUNT)
 def test_wrong_amount_is_not_classified_as_a_duplicate(seed, simulate):
     run = simulate("outbox/reconciliation", seed)
@@ -26,6 +27,7 @@ def test_wrong_amount_is_not_classified_as_a_duplicate(seed, simulate):
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=slice(0, None, 2))
 @pytest.mark.parametrize("seed", SEEDS_WITH_CONCURRENT_DAMAGE)
 def test_concurrent_damage_commands_pick_different_rows(seed, simulate):
     run = simulate("outbox/reconciler-crash", seed)
