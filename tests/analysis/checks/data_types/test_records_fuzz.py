@@ -10,6 +10,7 @@ from chaosctl.analysis.facts.records.reused_ids import unjudged_records
 from chaosctl.analysis.facts.visibility import visibility_of
 from chaosctl.analysis.metrics.consistency import checked_reads, lost_writes
 from chaosctl.analysis.verdict.checking import judge_check
+from chaosctl.recording.calls import calls_of
 from tests.analysis.checks.record_services import CHECKS, Service, Simulation
 
 IDS = ("fresh", "highest", "lowest")
@@ -71,6 +72,14 @@ def assert_one_loss_is_found(ids: str, seeds: range) -> None:
             assert failed & {"durability", "unique-ids"}, seed
 
 
+def last_writer_of_id(record, service: Service, recording):
+    """Return the record whose update wrote the value that the service has, in the end, under this record's ID."""
+    [record_id] = record.creates_by_id
+    last_value = service.values[int(record_id)]
+    [name] = {call.invoked.value[0] for call in calls_of(recording, "update") if call.invoked.value[1] == last_value}
+    return records_of(recording).by_name[name]
+
+
 def assert_revivals_are_found(ids: str, seeds: range) -> None:
     found_count = 0
     for seed in seeds:
@@ -80,9 +89,13 @@ def assert_revivals_are_found(ids: str, seeds: range) -> None:
         found = {case.delete.key for case in resurrections_of(recording).cases}
         excused = {record.key for record in unjudged_records(recording)}
         revived = {records[name].key for name in service.revived if records[name].delete.outcome == "ok"}
-        # A late update of an earlier holder of the ID may replace the revived value before any read has shown it.
-        ids_by_key = {record.key: frozenset(record.creates_by_id) for record in records.values()}
-        assert {ids_by_key[key] for key in found} == {ids_by_key[key] for key in revived - excused}, seed
+        expected = revived - excused
+        for name in service.revived:
+            # A late update of an earlier holder of the ID may replace the revived value before any read has shown it.
+            if records[name].key in expected - found:
+                expected.remove(records[name].key)
+                expected.add(last_writer_of_id(records[name], service, recording).key)
+        assert found == expected, seed
         found_count += len(found)
     assert found_count > 0
 
