@@ -188,6 +188,11 @@ def short_timeouts_gap(recording: Recording) -> CoverageGap | None:
     return CoverageGap("short-timeouts", timing.timeout_reason, Advice.to_set(timing.advised_timeouts))
 
 
+def longer_run_advice(recording: Recording) -> Advice:
+    """Return the advice for a sample of requests that is too small to rule out chance."""
+    return Advice.to_set({"duration": f"{math.ceil(EXTENSION_FACTOR * recording.info.end_ns / NS_PER_S)}s"})
+
+
 def longer_recovery_advice(timeout_ns: int) -> Advice:
     """Return the advice for a system that has not recovered within this `recovery_timeout`."""
     suggested_s = max(1, round(EXTENSION_FACTOR * timeout_ns / NS_PER_S))

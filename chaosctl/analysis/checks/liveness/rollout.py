@@ -2,10 +2,10 @@
 
 from chaosctl.analysis.checks.check import Check, Timing
 from chaosctl.analysis.checks.evidence import operation_evidence, timed_evidence
-from chaosctl.analysis.checks.liveness.failing_writes import failing_writes
+from chaosctl.analysis.checks.liveness.failing_requests import FailingRequests, failing_requests
 from chaosctl.analysis.facts.run.stages import stage_at, version_at
-from chaosctl.analysis.findings.advice import MAX_ERROR_CHARS
-from chaosctl.analysis.findings.result import CheckResult, passed, untested, violated
+from chaosctl.analysis.findings.advice import MAX_ERROR_CHARS, longer_run_advice
+from chaosctl.analysis.findings.result import CheckResult, Evidence, passed, untested, violated
 from chaosctl.analysis.findings.slow_recovery import delay_by_machine, suspected_for_delay
 from chaosctl.recording.event_types.runner import (
     Exited,
@@ -31,8 +31,9 @@ class RollsOut(Check):
     - The new version does not start, or the old one does not start again in the rollback.
     - A ready replica keeps responding to an operation with an error, as the old version does if a migration adds a
       required column. That needs no wait for `recovery_timeout`, unless the replicas form a cluster.
-    - Between two changes, a version responds to far more writes of one kind with a server error than in the first
-      stage. The limit is twice that ratio plus 5 %, and chance must not explain the excess.
+    - Between two changes, a version responds to far more requests of one kind with a server error than in the first
+      stage. The limit is twice that ratio plus 5 %, or plus 3/n if the first stage had n > 60 such requests. If chance
+      can explain the excess, the result is unknown, and a longer `duration` decides.
 
     Silence, and the statuses 429, 502, 503 and 504, are left to `progress` and count as downtime.
     """
@@ -43,7 +44,7 @@ class RollsOut(Check):
 
     def judge(self, recording: Recording) -> CheckResult:
         # The first two of these let the release go on, and the others end it, so this is their order in time.
-        for find in (_find_failing_writes, _find_lasting_error, _find_failed_migration, _find_failed_start):
+        for find in (_find_failing_requests, _find_lasting_error, _find_failed_migration, _find_failed_start):
             if finding := find(recording):
                 return finding
         stages = events_of(recording, StageBegan)
@@ -51,20 +52,32 @@ class RollsOut(Check):
             return untested("The run rolled out no release.").with_advice("Add a table [release].")
         if not recording.complete:
             return untested("The recording is incomplete, so this check has no result.")
+        if suspect := next(failing_requests(recording), None):
+            why = f"{_claim_about(suspect, recording)}, which may be chance."
+            return untested(why, _first_error(suspect)).with_advice(longer_run_advice(recording))
         return passed("Each version started, and none kept failing.", stages=len(stages))
 
 
-def _find_failing_writes(recording: Recording) -> CheckResult | None:
-    """Find the first stage in which a part of the writes failed, unless a replica had kept failing by then."""
-    failing = next(failing_writes(recording), None)
+def _find_failing_requests(recording: Recording) -> CheckResult | None:
+    """Find the first stage in which a part of the requests failed, unless a replica had kept failing by then."""
+    failing = next((each for each in failing_requests(recording) if each.is_proven), None)
     if failing is None or any(event.time < failing.span[1] for event in events_of(recording, KeptFailing)):
         return None
     first = failing.errors[0]
-    amount = f"{len(failing.errors)} of {failing.write_count} {first.kind} requests"
-    claim = f'The {failing.version} version failed {amount} in the stage "{stage_at(recording, first.ended_ns)}".'
     error = shorten_prose(first.last.error_description, MAX_ERROR_CHARS)
-    evidence = operation_evidence(first.last, f"{first.kind} through {first.node} failed with {first.last.error_label}")
-    return violated(claim, evidence).with_detail(as_sentence(f"{first.node} responded with {error}"))
+    finding = violated(f"{_claim_about(failing, recording)}.", _first_error(failing))
+    return finding.with_detail(as_sentence(f"{first.node} responded with {error}"))
+
+
+def _claim_about(failing: FailingRequests, recording: Recording) -> str:
+    first = failing.errors[0]
+    amount = f"{len(failing.errors)} of {failing.request_count} {first.kind} requests"
+    return f'The {failing.version} version failed {amount} in the stage "{stage_at(recording, first.ended_ns)}"'
+
+
+def _first_error(failing: FailingRequests) -> Evidence:
+    first = failing.errors[0]
+    return operation_evidence(first.last, f"{first.kind} through {first.node} failed with {first.last.error_label}")
 
 
 def _find_lasting_error(recording: Recording) -> CheckResult | None:

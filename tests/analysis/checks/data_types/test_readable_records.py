@@ -119,15 +119,3 @@ def test_errors_after_another_fault_are_left_to_the_recovery():
 
 def test_is_unknown_without_a_read_after_a_change():
     assert result_of(action(RecordingBuilder(workload="records"), "upgrade", 1000, 1200)) == "unknown"
-
-
-@pytest.mark.parametrize(
-    ("usual_errors", "errors", "status", "result"),
-    [(0, 10, 500, "fail"), (0, 30, 500, "fail"), (0, 2, 500, "pass"), (8, 10, 500, "pass"), (0, 30, 503, "pass")],
-)
-def test_a_release_fails_if_far_more_writes_fail_than_before(usual_errors, errors, status, result):
-    run = upgraded()
-    for from_ms, count in ((200, usual_errors), (2000, errors)):
-        run.calls(count, "info:crash", from_ms=from_ms, f="update", node="n2", status=status)
-        run.calls(30 - count, from_ms=from_ms + 100, f="update", node="n2")
-    assert run.check("rolls-out").result == result

@@ -1,5 +1,7 @@
 """The check `rolls-out`."""
 
+from random import Random
+
 import pytest
 
 from tests.analysis.checks.recording_builder import RecordingBuilder
@@ -24,3 +26,44 @@ def test_a_version_must_become_ready_and_a_migration_must_succeed(events, verdic
     result = RecordingBuilder(events).check("rolls-out")
     assert result.result == verdict
     assert all(word in result.claim for word in words)
+
+
+def result_with_errors(f, count, usual_errors, errors, status=500):
+    """Return the result for `count` requests before an upgrade and as many after it, of which so many fail."""
+    run = RecordingBuilder(f"@1000 {UPGRADE}; !n1/1 ready", nodes=1, workload="register")
+    run.fault(1000, 1200, kind="operator", keys={"command": "upgrade", "target": "n1"}, targets=["n1"])
+    for from_ms, error_count in ((100, usual_errors), (2000, errors)):
+        run.calls(error_count, "info:crash", from_ms=from_ms, f=f, status=status)
+        run.calls(count - error_count, from_ms=from_ms + error_count, f=f)
+    return run.check("rolls-out").result
+
+
+@pytest.mark.parametrize("f", ["write", "read"])
+@pytest.mark.parametrize(
+    ("count", "usual_errors", "errors", "status", "result"),
+    [
+        (30, 0, 10, 500, "fail"),
+        (30, 0, 30, 500, "fail"),
+        (500, 0, 15, 500, "fail"),
+        (30, 0, 2, 500, "unknown"),
+        (30, 0, 1, 500, "pass"),
+        (30, 8, 10, 500, "pass"),
+        (30, 0, 30, 503, "pass"),
+    ],
+)
+def test_a_release_fails_if_far_more_requests_fail_than_before(f, count, usual_errors, errors, status, result):
+    assert result_with_errors(f, count, usual_errors, errors, status) == result
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    ("usual_ratio", "ratio", "wrong_result"), [(0, 0.2, "pass"), (0.02, 0.02, "fail"), (0.1, 0.1, "fail")]
+)
+def test_random_errors_seldom_give_a_short_release_the_wrong_result(usual_ratio, ratio, wrong_result):
+    random = Random(0)
+
+    def draw(chance):
+        return sum(random.random() < chance for _ in range(30))
+
+    results = [result_with_errors("write", 30, draw(usual_ratio), draw(ratio)) for _ in range(40)]
+    assert results.count(wrong_result) <= 1
