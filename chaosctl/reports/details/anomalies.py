@@ -57,8 +57,13 @@ def found_anomalies(run: StoredRun) -> list[FoundAnomaly]:
     """Return the anomalies of the failed checks, and then those that were only counted.
 
     The gravest come first. Within a kind, checks with expected and found data do, because "10 units of money created"
-    matters more than how it arose.
+    matters more than how it arose. An anomaly that several checks have found is listed once.
     """
+    return list(first_of_each(anomalies_with_repeats(run), lambda anomaly: anomaly.kind).values())
+
+
+def anomalies_with_repeats(run: StoredRun) -> list[FoundAnomaly]:
+    """Return the same as `found_anomalies`, but repeat an anomaly for each check that has found it."""
     all_counted = _counted_anomalies(run)
     counted = _without_resurrections(run, all_counted)
     failed = failed_checks(run)
@@ -70,8 +75,7 @@ def found_anomalies(run: StoredRun) -> list[FoundAnomaly]:
         outcome = ", but the data is intact" if is_data_intact(run) else ""
         anomalies.append(FoundAnomaly(f"an invariant was violated{outcome}", violated_rules[0]))
     anomalies += [FoundAnomaly(damage.text, counted_as=kind, damage=damage) for kind, damage in counted.items()]
-
-    return list(first_of_each(anomalies, lambda anomaly: anomaly.kind).values())
+    return anomalies
 
 
 def _telling_order(name: str, check: CheckResult) -> tuple[int, bool, bool]:

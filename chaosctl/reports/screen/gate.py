@@ -12,7 +12,13 @@ from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.findings.gravity import Gravity, gravity_of
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.files.verdict_document import CheckResult, Verdict, VerdictDocument
-from chaosctl.reports.details.anomalies import failed_checks, found_anomalies, ruled_out_anomalies
+from chaosctl.reports.details.anomalies import (
+    FoundAnomaly,
+    anomalies_with_repeats,
+    failed_checks,
+    found_anomalies,
+    ruled_out_anomalies,
+)
 from chaosctl.reports.details.tables import unit_of
 from chaosctl.reports.screen.blocks import STRIP_CELLS, GateLine
 from chaosctl.reports.screen.layout import COLUMNS, GAP, INDENT
@@ -53,20 +59,26 @@ def _missing_failures(run: StoredRun, verdict: VerdictDocument) -> Iterator[Gate
 
 
 def _failed_checks(run: StoredRun) -> list[GateLine]:
-    """Return a line for each of the gravest checks, with what it found. Those that state a damage come first."""
-    damage_by_check: dict[str, str] = {}
-    for anomaly in found_anomalies(run):
-        if anomaly.damage:
-            damage_by_check.setdefault(anomaly.check, anomaly.text)
+    """Return a line for each of the gravest checks, with what it found. Those that add a damage come first.
+
+    A check that has only found the same damage as another repeats it, because "a write was lost" would seem to
+    contradict "39 writes lost".
+    """
+    new_damage = _first_damage_by_check(found_anomalies(run))
+    damage_by_check = _first_damage_by_check(anomalies_with_repeats(run)) | new_damage
     lines: list[GateLine] = []
     for name, check in failed_checks(run).items():
         damage = "unhandled exception" if check.has_exception else damage_by_check.get(name)
         lines.append(GateLine(Verdict.FAIL, name, damage or _finding(run, name, check, is_first=not lines)))
-    lines[1:] = sorted(lines[1:], key=lambda line: line.name not in damage_by_check)
+    lines[1:] = sorted(lines[1:], key=lambda line: line.name not in new_damage)
     if len(lines) <= MAX_FAILED_LINES:
         return lines
     shown, others = lines[: MAX_FAILED_LINES - 1], lines[MAX_FAILED_LINES - 1 :]
     return [*shown, GateLine(Verdict.FAIL, f"{len(others)} more checks", listed([line.name for line in others]))]
+
+
+def _first_damage_by_check(anomalies: Sequence[FoundAnomaly]) -> dict[str, str]:
+    return {anomaly.check: anomaly.text for anomaly in reversed(anomalies) if anomaly.damage}
 
 
 def _finding(run: StoredRun, name: str, check: CheckResult, *, is_first: bool) -> str:

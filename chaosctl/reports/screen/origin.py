@@ -11,10 +11,12 @@ does not may have missed a rare race, so we give its size, and never say that th
 
 import re
 
+from chaosctl.analysis.checks.evidence import at_time
 from chaosctl.analysis.facts.run.phases import FaultPeriod
 from chaosctl.analysis.facts.run.stages import is_release, stage_at
 from chaosctl.analysis.facts.run.steps import recorded_steps
 from chaosctl.analysis.findings.blame import describe_fault
+from chaosctl.analysis.findings.gravity import violated_by_ns
 from chaosctl.analysis.findings.losses import active_faults
 from chaosctl.analysis.findings.onset import Onset, earlier_miss, is_exit_after_recovery, onset_of, step_control_of
 from chaosctl.faults.node_faults import Crash, Pause
@@ -61,8 +63,9 @@ def _evidence_against_faults(run: StoredRun, finding: CheckResult) -> str:
     """Return what to say in place of naming a fault that has only come first, or ""."""
     if is_exit_after_recovery(finding, run.recording):
         return "no fault was active then, and it had served requests since the last one"
-    if earlier_miss(finding, failed_checks(run).values(), run.recording):
-        return f"{NO_FAULT} for reads to miss writes: that began before any fault"
+    if stale := earlier_miss(finding, failed_checks(run).values(), run.recording):
+        # A read cannot tell a lost write from a late one, so we do not say that the loss began then.
+        return f"reads already missed writes {at_time(violated_by_ns(stale))}, before any fault"
     return ""
 
 

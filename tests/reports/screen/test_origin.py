@@ -12,6 +12,7 @@ from chaosctl.experiment.model import ExpectTable
 from chaosctl.recording.files.verdict_document import ControlRun, Verdict
 from chaosctl.reports.details.anomalies import failed_checks
 from chaosctl.reports.screen.answer import answer_of
+from chaosctl.reports.screen.gate import gate_of
 from chaosctl.reports.screen.steps import steps_of
 from chaosctl.reports.screen.why import why_notes
 from tests.analysis.checks.record_histories import records_run
@@ -266,7 +267,7 @@ def with_racing_adds(kind):
 
 def test_stale_caches_are_not_told_as_a_loss_after_a_fault(judged):
     run = judged(with_stale_caches(), "durability", "linearizable")
-    assert NO_FAULT in answer_of(run)
+    assert "at 0.305 s, before any fault" in answer_of(run)
     assert re.search("stale.*disagree", answer_of(run))
     assert not re.search("lost|pause|never came back", answer_of(run) + story_of(run))
 
@@ -274,10 +275,16 @@ def test_stale_caches_are_not_told_as_a_loss_after_a_fault(judged):
 @pytest.mark.parametrize("kind", ["pause", "crash"])
 def test_a_story_begins_with_the_stale_read_before_any_fault_and_keeps_only_a_crash(judged, kind):
     run = judged(with_racing_adds(kind), "durability", "counter-no-stale-reads")
-    assert NO_FAULT in answer_of(run)
+    assert "at 0.305 s, before any fault" in answer_of(run)
     assert "counter 4 short" in answer_of(run)
     assert steps_of(run)[0].when == "0.305 s"
     assert (kind in story_of(run)) == (kind == "crash")
+
+
+def test_checks_that_have_found_the_same_loss_state_the_same_amount(judged):
+    run = judged(with_racing_adds("pause"), "durability", "counter-bounds")
+    lines = {line.name: line.value for line in gate_of(run)}
+    assert lines["durability"] == lines["counter-bounds"]
 
 
 @pytest.mark.parametrize("is_read_between", [True, False])
