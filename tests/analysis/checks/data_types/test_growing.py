@@ -166,9 +166,27 @@ def test_adds_that_timed_out_hide_no_loss_that_a_read_shows(seed):
         assert (results, losses.lost_count) == (["fail", "fail"], 1)
 
 
-def test_an_impossible_read_of_a_counter_names_its_node_and_the_bounds():
+def test_an_impossible_read_of_a_counter_names_its_node_and_the_bound_that_it_crossed():
     why = parse_operations("add 2; n1 4").check("counter-bounds").why
-    assert why == "n1 returned 4, but the adds sent by then allow only 0 to 2."
+    assert why == "n1 returned 4, but the adds sent by then make at most 2."
+
+
+@pytest.mark.parametrize(
+    ("history", "deviation", "is_like_duplicate"),
+    [
+        ("add 2; n1 4", "too high by 2", True),
+        ("add 2; n1 3; add 3; n1 8", "too high by up to 3", True),
+        ("add -2; n1 -4", "too low by 2", True),
+        ("add 2; n1 5; add 3", "too high by 3", False),
+        ("add 2; add 2 fail:abort; n1 4", "too high by 2", False),
+        ("add 2; n1 -1", "too low by 1", False),
+        ("add 2; n1 -1; n1 9", "too high or too low by up to 7", False),
+    ],
+)
+def test_a_wrong_counter_suggests_duplicates_only_if_they_explain_it(history, deviation, is_like_duplicate):
+    [damage] = parse_operations(history).check("counter-bounds").damage
+    assert damage.effect == deviation
+    assert ("twice" in damage.clause) == is_like_duplicate
 
 
 def test_a_counter_with_more_sums_than_can_be_tried_is_unknown():
