@@ -261,7 +261,7 @@ COUNTS = {
     "deleted key (?:came back|still returned by stale reads)": Recount.keys_back,
     "read stale": Recount.stale_reads,
     "acknowledged write lost": Recount.lost_writes,
-    "acknowledged write kept only by the acknowledging node": Recount.lost_writes,
+    "acknowledged write lost on all nodes but one": Recount.lost_writes,
     "acknowledged write still missing on (.*) at the end": lambda run, nodes: len(
         run.missing_at_end(*nodes.split(" or ")) - run.missing_at_end("n1")
     ),

@@ -46,9 +46,7 @@ LENGTH = r"((?:≥ )?[\d.]+(?:–[\d.]+)? s)"
 TIME = r"([\d.]+ s)"
 DOWNTIME = rf"(?:was down for|downtime was|longest outage \D+|downtime < 1ms) {LENGTH}"
 FAILURES = r"(\d+) of (\d+) requests (?:failed|timed out)"
-LOST = (
-    r"(\d+) (?:acknowledged writes? (?:\w+ )?(?:lost|kept only)|writes? that \w+ later lost|of \d+ elements \w+ lost)"
-)
+LOST = r"(\d+) (?:acknowledged writes? (?:\w+ )?lost|writes? that \w+ later lost|of \d+ elements \w+ lost)"
 SUCCESSES = ("ok", "correctly rejected", "completed after the fault")
 FAILED = ("failed", "indeterminate", "completed too late", "not sent")
 

@@ -81,7 +81,7 @@ def state_of_lost(recording: Recording, visibility: Visibility) -> str:
     for read in last_final_reads(visibility.reads):
         shown |= {(read.call.node, write) for write in _returned_by([read], visibility.lost)}
     acknowledged = {(write.call.node, write) for write in visibility.lost}
-    return "kept only by the acknowledging node" if shown == acknowledged else "lost"
+    return "lost on all nodes but one" if shown == acknowledged else "lost"
 
 
 def may_be_hidden_by_cache(recording: Recording, visibility: Visibility) -> bool:
