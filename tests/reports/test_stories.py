@@ -146,6 +146,18 @@ def test_a_split_brain_is_told_first_even_if_the_failover_has_lost_more_writes(s
     assert outage_text(run, local.outage) in screen.answer
 
 
+@pytest.mark.parametrize(("nodes", "quorum", "is_explained"), [(3, 1, True), (2, 1, True), (3, 2, False)])
+def test_quorums_that_need_not_overlap_explain_the_reads_that_missed_a_write(simulated, nodes, quorum, is_explained):
+    run = simulated(f"""
+        seed = 1
+        duration = "1s"
+        workload = {{ rate = 80, timeout = "200ms", options.keys = 2 }}
+        system = {{ pattern = "quorum-register", nodes = {nodes}, options = {{ r = {quorum}, w = {quorum} }} }}
+        faults = [{{ kind = "partition", shape = "isolate", target = "n2", at = "200ms", duration = "600ms" }}]
+    """)
+    assert (f"r + w = {2 * quorum}" in dict(screen_of(run).notes).get("Why", "")) == is_explained
+
+
 @pytest.mark.parametrize(("target", "pre_vote"), [("follower", "false"), ("leader", "true")])
 def test_an_outage_is_dated_after_the_heal_only_if_it_began_then(simulated, target, pre_vote):
     """Without pre-vote, a follower returns with a higher term, which deposes the leader."""

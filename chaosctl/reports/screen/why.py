@@ -22,6 +22,7 @@ from chaosctl.analysis.facts.run.steps import fatal_last_power_cut
 from chaosctl.analysis.facts.visibility import visibility_of
 from chaosctl.analysis.facts.visibility.unreplicated import may_be_hidden_by_cache
 from chaosctl.analysis.findings.blame import blame_of, last_fault_before
+from chaosctl.analysis.findings.damage import MISSED_WRITES
 from chaosctl.analysis.findings.loss_events import StaleSuccessor, loss_events_of
 from chaosctl.analysis.findings.onset import onset_of
 from chaosctl.analysis.findings.shown_outages import fault_ended_before, longest_outage
@@ -34,7 +35,7 @@ from chaosctl.recording.events import events_of
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.files.verdict_document import CheckResult, Rank, Verdict
 from chaosctl.recording.recording import Recording
-from chaosctl.reports.details.anomalies import failed_checks, main_anomaly
+from chaosctl.reports.details.anomalies import failed_checks, found_anomalies, main_anomaly
 from chaosctl.reports.screen.blocks import DETAIL, NoteLine
 from chaosctl.reports.wording.formatting import time_text
 from chaosctl.support.text import printable
@@ -64,6 +65,7 @@ def why_notes(run: StoredRun) -> list[NoteLine]:
         notes.append(NoteLine("Why", _hint_on_caches(run.recording)))
     if DURABILITY in failed_checks(run) and not nodes_with_disk_loss(run.recording):  # That is no trade-off.
         notes += [NoteLine("Why", _why_lost(run.recording)), NoteLine("Accept", _accepting_threshold(run))]
+    notes.append(NoteLine("Why", _why_reads_miss_writes(run)))
     if not main_anomaly(run):  # Below the steps, it would seem to explain the damage.
         notes.append(NoteLine("Why", _why_no_failover(run.recording) or _why_after_fault(run.recording)))
     return [NoteLine(label, printable(text)) for label, text in notes if text]
@@ -98,6 +100,22 @@ def _why_lost(recording: Recording) -> str:
         else:
             sentences.append(recording.info.contract.loss_trade_offs[event])
     return " ".join(dict.fromkeys(sentences))
+
+
+def _why_reads_miss_writes(run: StoredRun) -> str:
+    """Return a sentence if a check has failed because reads missed writes, and their quorums need not overlap.
+
+    Only a pattern with `Options.allows_any_quorums` can have such quorums, and its "election" is a read.
+    """
+    info = run.recording.info
+    read_quorum, write_quorum = info.membership.election_quorum, info.quorum
+    node_count = len(info.membership.members or info.nodes)
+    if read_quorum is None or write_quorum is None or read_quorum + write_quorum > node_count:
+        return ""
+    has_missed = any(anomaly.check and anomaly.counted_as in MISSED_WRITES for anomaly in found_anomalies(run))
+    if not has_missed or nodes_with_disk_loss(run.recording):  # Reads may then miss a write with any quorums.
+        return ""
+    return f"r + w = {read_quorum + write_quorum} does not exceed the {node_count} nodes, so a read can miss a write."
 
 
 def _accepting_threshold(run: StoredRun) -> str:
