@@ -57,7 +57,7 @@ def test_commands_print_their_golden_screens(case, monkeypatch):
     _description, *names_and_texts = FILE_HEADING.split(inputs)
     write(dict(zip(names_and_texts[::2], names_and_texts[1::2], strict=True)))
     if (archive := path.with_suffix(".tar.gz")).exists():
-        shutil.unpack_archive(archive, filter="data")
+        shutil.unpack_archive(archive)
 
     commands = list(COMMAND.finditer(expected))
     assert commands, "a case needs a line that begins with `$ chaosctl`"
