@@ -39,6 +39,7 @@ ROWS, COLUMNS = 24, 80
 ANSWER_LINES = 3
 """An answer always gets this many. A longer one takes the rows that the other blocks leave."""
 
+GATE_VALUE_LINES = 2
 MAX_NOTE_LINES = 3
 
 INDENT = "  "
@@ -65,7 +66,7 @@ def screen_lines(screen: Screen, symbols: Symbols, *, is_whole: bool = False) ->
     """Return the lines of a screen. Beyond ROWS, the empty lines between the blocks go, from the last one up."""
     name_width = _name_width(screen)
     blocks = [
-        list(_gate_lines(screen.gate, name_width, symbols, sys.maxsize if is_whole else 1)),
+        list(_gate_lines(screen.gate, name_width, symbols, sys.maxsize if is_whole else GATE_VALUE_LINES)),
         list(_strip_lines(screen.strip, name_width, symbols)) if screen.strip else [],
         list(_trend_lines(screen.trends, name_width, symbols)) if screen.trends else [],
         list(_table_blocks(screen.table, name_width, symbols)) if screen.table else [],
@@ -152,14 +153,24 @@ def _name_width(screen: Screen) -> int:
 
 
 def _gate_lines(gate: Sequence[GateLine], name_width: int, symbols: Symbols, limit: int) -> Iterator[Text]:
-    widest = max((text_width(line.name) for line in gate), default=0)
-    if all(text_width(f"{INDENT}{'':{widest}}{GAP}{line.value}") <= COLUMNS for line in gate):
-        name_width = max(name_width, widest)
+    width = _gate_name_width(gate, name_width, symbols)
     for result, name, value in gate:
         sign, style = (symbols.verdicts[result], STYLES[result]) if result else (" ", "dim")
-        room = COLUMNS - text_width(INDENT + GAP + symbols.spell(value))  # Better out of line than cut.
-        width = room if text_width(name) <= room < name_width else name_width
         yield from _labelled(Text(f"{sign} {align_left(name, width)}{GAP}", style), value, symbols, limit)
+
+
+def _gate_name_width(gate: Sequence[GateLine], name_width: int, symbols: Symbols) -> int:
+    """Return one width for all names of the gate. It is that of the other blocks, unless a name or a value needs more.
+
+    A name that is wider than MAX_NAME_WIDTH stands out instead, if it would make any value wrap.
+    """
+    widths = [text_width(line.name) for line in gate]
+    room = COLUMNS - max((text_width(INDENT + GAP + symbols.spell(line.value)) for line in gate), default=0)
+    aligned = [width for width in widths if width <= max(room, MAX_NAME_WIDTH)]
+    needed = max(aligned, default=0)
+    if needed > room:  # A value wraps anyway.
+        return name_width
+    return max(needed, min(name_width, room))
 
 
 def _strip_lines(strip: Strip, name_width: int, symbols: Symbols) -> Iterator[Text]:

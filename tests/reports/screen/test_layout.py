@@ -68,6 +68,17 @@ def test_any_text_leaves_the_blocks_in_their_order_within_24_lines_of_80_columns
     assert all(text_width(line) <= 80 and line.isprintable() for line in shown.splitlines()), shown
 
 
+@pytest.mark.parametrize("words", [1, 9, 11, 13])
+def test_the_values_of_the_gate_share_a_column_and_are_whole(words):
+    gate = [
+        GateLine(Verdict.FAIL, "no-dangling-reservations", "VALUE"),
+        GateLine(Verdict.FAIL, "short", "VALUE" + " word" * words),
+    ]
+    shown = screen_text(replace(screen_with("a long label of a fault"), gate=gate))
+    assert len({line.index("VALUE") for line in shown.splitlines() if "VALUE" in line}) == 1
+    assert shown.count("word") == words
+
+
 def test_an_answer_is_whole_while_the_screen_has_room():
     answer = " ".join(f"word{number}" for number in range(100))
     shown = screen_text(Screen(headline=Headline(Verdict.FAIL, "FAIL", "name"), answer=answer))
