@@ -324,7 +324,7 @@ class TaskFinished(TaskEvent, tag="finished"):
     """The leader recorded which run of a task counts."""
 
     run: str
-    """The ID of that run."""
+    """The ID of that run. If it begins with the worker and a slash, as "n3/1.2" does, reports name that worker."""
 
 
 # Failure detectors.

@@ -67,6 +67,20 @@ def test_one_run_counts_per_task(events, answers, audits, verdict):
     assert task_run(events, answers, audits).check("idempotency").result == verdict
 
 
+@pytest.mark.parametrize(("run", "is_named"), [("n3/1.2", True), ("n4/1.2", False), ("b", False)])
+def test_two_results_cite_the_reassignment_and_only_workers_that_ran_the_task(run, is_named):
+    events = (
+        "n1 assigned epoch=1 task=1 worker=n2; n2 started epoch=1 task=1; "
+        "n1 assigned epoch=1 task=1 worker=n3; n3 started epoch=1 task=1; "
+        f'n1 finished epoch=1 task=1 run="{run}"; n1 finished epoch=1 task=1 run="n2/1.1"'
+    )
+    reassignment, first, second = (each.text for each in task_run(events, "1").check("idempotency").evidence)
+    assert "from n2 to n3" in reassignment
+    assert (run[:2] in first) == is_named
+    assert "n2" in second
+    assert "/" not in first + second
+
+
 @pytest.mark.parametrize(
     ("events", "verdict"),
     [
