@@ -10,12 +10,12 @@ import pytest
 @pytest.mark.parametrize(
     ("experiment", "states"),
     [
-        ("tcc/accepts-late-try", "empty rollback, and later as prepared"),
-        ("tcc/not-idempotent", "committed twice"),
-        ("saga/accepts-late-step", "empty rollback, and later as committed"),
-        ("saga/not-idempotent", "compensated twice"),
-        ("outbox/not-idempotent", "committed twice"),
-        ("transactional-message/not-idempotent", "committed twice"),
+        ("tcc/accepts-late-try", "applied the Try of c1-1 after its Cancel"),
+        ("tcc/not-idempotent", "applied the Confirm of c1-1 twice"),
+        ("saga/accepts-late-step", "reported c1-1 as empty rollback, and later as committed"),
+        ("saga/not-idempotent", "reported c1-1 as compensated twice"),
+        ("outbox/not-idempotent", "reported c1-1 as committed twice"),
+        ("transactional-message/not-idempotent", "reported c1-1 as committed twice"),
     ],
 )
 def test_illegal_transition_is_reported(experiment, states, simulate):
@@ -23,4 +23,4 @@ def test_illegal_transition_is_reported(experiment, states, simulate):
     assert run.as_expected, run.why
     check = run.finished.verdict.checks["valid-transitions"]
     assert check.result == "fail"
-    assert check.why.endswith(f"reported c1-1 as {states}.")
+    assert check.why.endswith(f"{states}.")

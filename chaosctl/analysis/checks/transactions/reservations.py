@@ -15,6 +15,7 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, event_evidence
+from chaosctl.analysis.checks.transactions.wording import amount_text
 from chaosctl.analysis.facts.run.node_lifetimes import nodes_with_disk_loss
 from chaosctl.analysis.facts.transactions.balances import RunningTotal, uses_database_server
 from chaosctl.analysis.facts.transactions.transactions import InDoubtPeriod, branches_of
@@ -120,9 +121,9 @@ def _find_mismatch(frozen: Frozen, audit: Call, tries_by_account: dict[str, _Acc
 
 
 def _report(frozen: Frozen, account: str, needed: str, tries: _AccountTries) -> CheckResult:
-    text = f"had {frozen.accounts.get(account, 0)} of {account} reserved"
+    text = f"had {amount_text(frozen.accounts.get(account, 0), account)} reserved"
     evidence = [
-        event_evidence(each.prepare, f"reserved {each.amount} of {account} for {each.prepare.gid}")
+        event_evidence(each.prepare, f"reserved {amount_text(each.amount, account)} for {each.prepare.gid}")
         for each in tries.open_at(frozen.time)[:MAX_EXAMPLES]
     ]
     why = f"{frozen.node} {text}, but its open transactions needed {needed}."

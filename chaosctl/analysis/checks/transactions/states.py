@@ -21,6 +21,7 @@ from chaosctl.analysis.checks.needs import Declared
 from chaosctl.analysis.checks.transactions.damage import (
     about_transfer,
 )
+from chaosctl.analysis.checks.transactions.wording import TCC_STEPS, is_tcc
 from chaosctl.analysis.facts.run.node_lifetimes import nodes_with_disk_loss
 from chaosctl.analysis.facts.transactions.transactions import transfer_id_of
 from chaosctl.analysis.findings.advice import not_applicable, too_few_operations
@@ -50,11 +51,9 @@ class ValidTransitions(Check):
         inconclusive = None  # A finding that a lost disk can explain. It is the result only if no violation follows.
         for (node, subject), reports in histories.items():
             if transition := _find_forbidden_transition(reports, recording.info.vocabulary.states):
-                first, second = (report.text for report in transition)
-                change = f"{first} twice" if first == second else f"{first}, and later as {second}"
-                why = f"{node} reported {subject} as {change}."
+                why = f"{node} {_transition_text(recording, *transition)}."
                 if node not in nodes_with_disk_loss(recording):
-                    evidence = (event_evidence(report, f"reported {subject} as {report.text}") for report in transition)
+                    evidence = (event_evidence(report, _report_text(recording, report)) for report in transition)
                     return about_transfer(recording, violated(why, *evidence), subject)
                 unproven = untested(why).with_detail("But its disk may have lost the first.")
                 inconclusive = unproven.with_advice(KEEP_DISK_ADVICE)
@@ -117,3 +116,17 @@ def _find_forbidden_transition(
                 return earlier, later
         first_reports[later.role].setdefault(later.state, later)
     return None
+
+
+def _report_text(recording: Recording, report: _StateReport) -> str:
+    if is_tcc(recording) and report.state in TCC_STEPS:
+        return f"applied the {TCC_STEPS[report.state]} of {report.subject}"
+    return f"reported {report.subject} as {report.text}"
+
+
+def _transition_text(recording: Recording, earlier: _StateReport, later: _StateReport) -> str:
+    if earlier.text == later.text:
+        return f"{_report_text(recording, later)} twice"
+    if is_tcc(recording) and {earlier.state, later.state} <= TCC_STEPS.keys():
+        return f"{_report_text(recording, later)} after its {TCC_STEPS[earlier.state]}"
+    return f"reported {earlier.subject} as {earlier.text}, and later as {later.text}"

@@ -44,6 +44,13 @@ class InDoubtPeriod(NamedTuple):
     """The commit or abort that ended the period, or None if the branch was still in doubt at the end of the run."""
 
 
+class LatePrepare(NamedTuple):
+    """A prepare that came after the participant had rolled the transaction back. In TCC, a Try after its Cancel."""
+
+    rollback: Aborted | EmptyRollback
+    prepare: Prepared
+
+
 class Branch(msgspec.Struct):
     """One participant's votes, commits and aborts of a transaction, in the order of emission."""
 
@@ -163,6 +170,23 @@ def transactions_of(recording: Recording) -> dict[str, DistributedTransaction]:
 def branches_of(recording: Recording) -> list[Branch]:
     """Return the branches of all transactions."""
     return list(chain.from_iterable(each.branches.values() for each in transactions_of(recording).values()))
+
+
+@cached_per_recording
+def late_prepares(recording: Recording) -> dict[tuple[str, str], LatePrepare]:
+    """Return, by node and `gid`, the branches whose last step is a prepare that came after their rollback."""
+    rollbacks: dict[tuple[str, str], Aborted | EmptyRollback] = {}
+    late: dict[tuple[str, str], LatePrepare] = {}
+    for node, steps in group_by_node(events_of(recording, Prepared, Committed, Aborted, EmptyRollback)).items():
+        for step in steps:
+            branch = node, step.gid
+            if isinstance(step, Aborted | EmptyRollback):
+                rollbacks.setdefault(branch, step)
+            if isinstance(step, Committed | Aborted):
+                late.pop(branch, None)
+            elif isinstance(step, Prepared) and branch in rollbacks:
+                late[branch] = LatePrepare(rollbacks[branch], step)
+    return late
 
 
 @cached_per_recording

@@ -406,6 +406,26 @@ def test_no_reservation_leaks(events, verdict):
     assert RecordingBuilder(events).check("no-dangling-reservations").result == verdict
 
 
+TRY = 'n2 prepared gid=g effects={"a0":-5}'
+LATE_TRY = f"n2 empty_rollback gid=g; {TRY}"
+
+
+@pytest.mark.parametrize(
+    ("events", "listed", "verdict", "damage"),
+    [
+        (LATE_TRY, '{"a0":5}', "fail", ["5 units of money reserved after a Cancel"]),
+        (f"{TRY}; n2 aborted gid=g; {TRY}", '{"a0":5}', "fail", ["5 units of money reserved after a Cancel"]),
+        (LATE_TRY, '{"a0":8}', "fail", ["8 units of money reserved for no transaction"]),  # The Try explains only 5.
+        (f"{LATE_TRY}; n2 aborted gid=g", "{}", "pass", []),  # A second Cancel released it.
+        (f"n3 empty_rollback gid=g; {TRY}", '{"a0":5}', "unknown", []),  # The Cancel of n2 may still come.
+        (f"{LATE_TRY}; !n2 started lost_syncs=1", '{"a0":5}', "unknown", []),
+    ],
+)
+def test_a_try_after_its_cancel_has_no_right_to_its_reservation(events, listed, verdict, damage):
+    result = RecordingBuilder(f"{events}; n2 frozen accounts={listed}").check("no-dangling-reservations")
+    assert (result.result, [each.text for each in result.damage]) == (verdict, damage)
+
+
 # In a heuristic decision, a participant stops waiting and guesses the coordinator's decision.
 HEURISTIC_ABORT = f"{BEGAN}; {PREPARED}; n2 heuristic_decision gid=g decision=abort; n2 aborted gid=g"
 WRONG_ABORT = f"{HEURISTIC_ABORT}; {DECIDED}; n3 committed gid=g"
