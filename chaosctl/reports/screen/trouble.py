@@ -17,15 +17,14 @@ from chaosctl.analysis.checks.liveness.responses import line_evidence
 from chaosctl.analysis.facts.consensus.handovers import failed_handovers
 from chaosctl.analysis.facts.requests.drains import drains_of
 from chaosctl.analysis.facts.run.phases import Phases
-from chaosctl.analysis.facts.run.steps import recorded_steps
+from chaosctl.analysis.facts.run.shutdowns import overdue_shutdowns
 from chaosctl.analysis.findings.advice import load_key
 from chaosctl.analysis.findings.overload import OVERLOADED, describe_overloads
 from chaosctl.analysis.metrics.demand import demand_of
-from chaosctl.faults.node_faults import Crash
 from chaosctl.faults.wording import name_nodes
 from chaosctl.recording.calls import Call, calls_of
 from chaosctl.recording.event_types.consensus import CommandRejected
-from chaosctl.recording.event_types.runner import Exited, Killed, LimitReached, PastNetwork, Problem, StepRepeated
+from chaosctl.recording.event_types.runner import Exited, LimitReached, PastNetwork, Problem, StepRepeated
 from chaosctl.recording.events import events_of
 from chaosctl.recording.files.folder import read_log_tail, safe_join
 from chaosctl.recording.files.node_logs import LOG_DELAY_NS, has_timed_logs
@@ -42,9 +41,10 @@ from chaosctl.reports.details.slowness import lasting_slowness
 from chaosctl.reports.details.tables import overall_value
 from chaosctl.reports.screen.values import measured_text
 from chaosctl.reports.wording.formatting import join_nonempty, time_text
+from chaosctl.reports.wording.numbers import elapsed_text
 from chaosctl.support.grouping import first_of_each, grouped
 from chaosctl.support.text import shorten
-from chaosctl.support.units import to_ns
+from chaosctl.support.units import NS_PER_S
 
 ERROR_WORD = re.compile(r"error|exception|panic|fatal|abort|killed", re.IGNORECASE)
 """Selects the line of a log to quote. It decides nothing."""
@@ -207,20 +207,13 @@ def _dropped_requests(recording: Recording) -> str:
 
 
 def _ignored_signals(recording: Recording) -> str:
-    grace_by_node = {}
-    for step in recorded_steps(recording):
-        fault = step.faults[0]
-        stop = fault.row.fault
-        if len(step.faults) > 1 or not (isinstance(stop, Crash) and stop.is_graceful_shutdown()):
-            continue
-        deadline_ns = fault.start_ns + to_ns(stop.kill_after)
-        for kill in events_of(recording, Killed):
-            if kill.node in fault.row.targets and deadline_ns <= kill.time <= step.end.time and step.end.has_recovered:
-                grace_by_node[kill.node] = stop.kill_after
-    if not grace_by_node:
+    overdue = overdue_shutdowns(recording)
+    if not overdue:
         return ""
-    nodes = name_nodes(sorted(grace_by_node))
-    return f"{nodes} did not exit within {min(grace_by_node.values()):g} s of SIGTERM, and had to be killed."
+    nodes = sorted({shutdown.node for shutdown in overdue})
+    waited = elapsed_text(min(shutdown.killed_ns - shutdown.requested_ns for shutdown in overdue) / NS_PER_S)
+    verb = "was" if len(nodes) == 1 else "were"
+    return f"{name_nodes(nodes)} did not exit within {waited} of SIGTERM, and {verb} killed."
 
 
 def _whole_cluster_stopped(run: StoredRun) -> str:

@@ -15,8 +15,9 @@ from collections.abc import Iterator, Sequence
 
 from msgspec.structs import replace
 
-from chaosctl.analysis.facts.run.node_lifetimes import own_exits, released_nodes
+from chaosctl.analysis.facts.run.node_lifetimes import own_exits, released_nodes, releases_of
 from chaosctl.analysis.facts.run.phases import FaultPeriod, Phases
+from chaosctl.analysis.facts.run.shutdowns import overdue_shutdowns
 from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import RUNNER
 from chaosctl.recording.recording import Recording, RunInfo
@@ -46,6 +47,7 @@ class Notes:
         self._faults = {fault.row.occurrence: fault for fault in Phases.of(recording).faults}
         self._released_nodes = released_nodes(recording)
         self._own_exits = {(event.node, event.time): event for event in own_exits(recording)}
+        self._late_kills = {(shutdown.node, shutdown.killed_ns) for shutdown in overdue_shutdowns(recording)}
         self._by_chaosctl = " (by chaosctl: end of experiment)" if recording.complete else " (by chaosctl)"
         self._event_counts = Counter(event.name for event in excerpt.logs.events)
 
@@ -67,15 +69,17 @@ class Notes:
         if row.phase == "applied":
             yield self._start_note(row, fault, rank)
         elif note := self._end_note(row, fault, rank):
-            yield note
+            yield from self._at_real_restarts(note, row)
 
     def of_event(self, event: Emitted) -> Iterator[Note]:
-        """Yield the note of an event, if it is shown. Of the runner's events, we show only an unexpected exit."""
+        """Yield the note of an event, if it is shown. Of the runner's, those are unexpected exits and late kills."""
         row = event.row
         if row.role == RUNNER:
             if row.event == "exited" and (row.node, row.time) in self._own_exits and self._excerpt.spans(row.time):
                 text = self._own_exits[row.node, row.time].own_exit_phrase
                 yield Note(time_ns=row.time, lifelines=(row.node,), text=text, kind="fault", rank=StepRank.ESSENTIAL)
+            elif row.event == "killed" and (row.node, row.time) in self._late_kills and self._excerpt.spans(row.time):
+                yield Note(time_ns=row.time, lifelines=(row.node,), text="killed", kind="fault", rank=StepRank.TURN)
         elif (rank := self._event_rank(event)) is not None:
             is_evidence = row.id in self._excerpt.scope.evidence.event_ids
             note = event_note(row, self._info)
@@ -133,6 +137,14 @@ class Notes:
             subject += f" that began at {time_text(fault.start_ns)}"
         text = printable(f"{subject[0].upper()}{subject[1:]} {row.fault.end_verb}{by_whom}")
         return Note(time_ns=row.time, text=text, kind="recovery", rank=rank)
+
+    def _at_real_restarts(self, note: Note, healed: FaultRow) -> Iterator[Note]:
+        """Yield the note on the end of a fault. After SIGTERM, each node restarts only once it has exited."""
+        if not (note.lifelines and healed.fault.is_graceful_shutdown()):
+            yield note
+            return
+        for time_ns, nodes in sorted(releases_of(self._recording, healed).items()):
+            yield dataclasses.replace(note, time_ns=time_ns, lifelines=nodes)
 
     def _hits_only_nodes(self, fault: FaultPeriod) -> bool:
         return set(fault.row.targets).issubset(self._info.nodes)

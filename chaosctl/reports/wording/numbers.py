@@ -74,6 +74,11 @@ def long_time_text(low_s: float, high_s: float | None, *, has_hours: bool = True
     return f"{low} {unit}" if low == high else f"{low}–{high} {unit}"
 
 
+def elapsed_text(seconds: float) -> str:
+    """Return a time that has surely passed, such as "3 s" for 3.04 s. It is rounded down."""
+    return f"{_short_digits(seconds, math.floor)} s"
+
+
 def in_one_notation(cells: Sequence[str]) -> list[str]:
     """Return a row in which "< 0.3 s" is "0–0.3 s" if another cell is a range, so that the two can be compared."""
     has_range = any("–" in cell for cell in cells)

@@ -14,6 +14,7 @@ from itertools import chain
 from typing import NamedTuple
 
 from chaosctl.analysis.facts.run.phases import Phases, fault_periods
+from chaosctl.analysis.facts.run.shutdowns import late_exits_ns
 from chaosctl.faults.row import FaultRow
 from chaosctl.recording.event_types.runner import Exited, Killed, Ready, RunnerEvent, Started, StopRequested
 from chaosctl.recording.events import events_of
@@ -78,6 +79,22 @@ def released_nodes(recording: Recording) -> dict[int, tuple[str, ...]]:
             held = set(chain.from_iterable(other.targets for other in holders))
             released[row.occurrence] = tuple(node for node in ended.targets if node not in held)
     return released
+
+
+def releases_of(recording: Recording, healed: FaultRow) -> dict[int, tuple[str, ...]]:
+    """Return the `released_nodes` of a fault by the time at which they really restart or resume.
+
+    A node that is still shutting down restarts when it exits, unless another crash has begun by then.
+    """
+    exits_ns = late_exits_ns(recording, healed)
+    releases: dict[int, tuple[str, ...]] = {}
+    for node in released_nodes(recording).get(healed.occurrence, ()):
+        time_ns = exits_ns.get(node, healed.time)
+        crashes_ns = (row.time for row in recording.faults if row.is_crash_start and node in row.targets)
+        is_held = node in exits_ns and any(healed.time < crash_ns <= time_ns for crash_ns in crashes_ns)
+        if time_ns != END_OF_TIME and not is_held:
+            releases[time_ns] = (*releases.get(time_ns, ()), node)
+    return releases
 
 
 def unpaused_spans(recording: Recording, node: str, span: Span) -> list[Span]:

@@ -22,6 +22,7 @@ import msgspec
 
 from chaosctl.analysis.facts.consensus.quorums import quorum_at
 from chaosctl.analysis.facts.run.fault_commands import NO_COMMANDS, FaultCommands, commands_by_occurrence
+from chaosctl.analysis.facts.run.shutdowns import late_exits_ns
 from chaosctl.faults.row import FaultRow
 from chaosctl.recording.events import last_event_ns
 from chaosctl.recording.recording import Recording
@@ -266,7 +267,9 @@ def side_label(side: str) -> str:
 
 def fault_periods(recording: Recording, end_ns: int) -> list[FaultPeriod]:
     """Return every fault that was applied, in order. One that was not undone lasts until `end_ns`."""
-    healed_ns = {row.occurrence: row.time for row in recording.faults if row.phase == "healed"}
+    healed_ns = {
+        row.occurrence: _undone_ns(recording, row, end_ns) for row in recording.faults if row.phase == "healed"
+    }
     cut_short = {row.occurrence for row in recording.faults if row.is_cut_short and row.touched}
     touched = {row.occurrence: row.touched for row in recording.faults if row.phase == "healed"}
     periods = []
@@ -284,6 +287,12 @@ def fault_periods(recording: Recording, end_ns: int) -> list[FaultPeriod]:
             )
             periods.append(period)
     return _with_kills(periods)
+
+
+def _undone_ns(recording: Recording, healed: FaultRow, end_ns: int) -> int:
+    """Return when a fault was over. A graceful shutdown lasts until its last node has exited, and so can restart."""
+    last_exit_ns = max(late_exits_ns(recording, healed).values(), default=healed.time)
+    return max(healed.time, end_ns) if last_exit_ns == END_OF_TIME else last_exit_ns
 
 
 def _uncertain_spans(fault_spans: Sequence[Span], faults: Sequence[FaultPeriod]) -> Iterator[Span]:
