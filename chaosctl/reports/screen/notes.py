@@ -50,6 +50,8 @@ from chaosctl.reports.details.rejections import rejections_note, undeclared_stat
 from chaosctl.reports.screen.blocks import DETAIL, LOGGED, NoteLine
 from chaosctl.reports.screen.commands import commands_of
 from chaosctl.reports.screen.fields import advice_on_fields, compared_fields
+from chaosctl.reports.screen.limit_clauses import missed_limit
+from chaosctl.reports.screen.slow_start import slow_start
 from chaosctl.reports.screen.trouble import logged_error, node_problems, troubles_of
 from chaosctl.reports.screen.why import why_notes
 from chaosctl.reports.timeline.outage_words import outage_text
@@ -81,6 +83,7 @@ def notes_of(run: StoredRun) -> list[NoteLine]:
         *_labelled(LOGGED, [logged_error(run)]),
         *_labelled("Advice", [advice_on_fields(verdict)]),
         *why_notes(run),
+        *_labelled("Startup", [slow_start(recording)] if missed_limit(run) else []),  # Otherwise it can wait.
         *_notes_on_verdict(run, verdict),
         *_labelled("Untested", _first_limits(recording) if verdict.verdict is Verdict.PASS else []),
         *_labelled("Compared", [compared_fields(recording, verdict)]),
@@ -215,9 +218,10 @@ def _wide_ranges(run: StoredRun, verdict: VerdictDocument) -> Iterator[str]:
 
 
 def _notes_on_startup(run: StoredRun) -> Iterator[NoteLine]:
-    """Yield the failed requests that no number on the screen includes."""
+    """Yield a start-up that was most of the outage, and the failed requests that no number on the screen includes."""
+    label = DETAIL if failed_checks(run) else "Startup"  # The steps of a failure need the room.
+    yield from _labelled(label, [slow_start(run.recording)])
     if (count := failures_at_startup(run.recording)) and not failures_without_fault(run.recording):  # That is trouble.
-        label = DETAIL if failed_checks(run) else "Startup"  # The steps of a failure need the room.
         yield NoteLine(label, f"{count_text(count, 'request')} failed before the system was up (not counted)")
 
 
