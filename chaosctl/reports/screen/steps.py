@@ -42,7 +42,7 @@ from chaosctl.reports.screen.blocks import StepLine
 from chaosctl.reports.sequence.diagram import Diagram
 from chaosctl.reports.sequence.excerpt.scope import telling_calls
 from chaosctl.reports.sequence.of_run import diagram_of
-from chaosctl.reports.sequence.steps import Arrow, Note, StepRank
+from chaosctl.reports.sequence.steps import Arrow, Note, Step, StepRank
 from chaosctl.reports.sequence.words import circumstances_of
 from chaosctl.reports.timeline.facts import facts_about_faults, leader_role_at, role_names, roles_at
 from chaosctl.reports.wording.fault_text import fault_clause, past_fault_clause
@@ -274,9 +274,11 @@ def _reactions(
     until_ns = max((moment.time_ns for moment in evidence), default=END_OF_TIME)
     first_ns = min((moment.time_ns for moment in evidence), default=END_OF_TIME)
     found = [*_failovers(recording, faults, until_ns), *_ends_of(recording, faults, until_ns)]
+    causes = _causes_of_cited_actions(diagram)
     for step in reversed(diagram.steps) if diagram.is_whole else diagram.decisive:
         if isinstance(step, Arrow):
-            found += _of_message(step, first_ns, until_ns)
+            # A counterexample is a shortest run, so it has no request to spare.
+            found += _of_message(step, first_ns, until_ns, is_cause=diagram.is_whole or step in causes)
         elif step.rank <= StepRank.CLUE or diagram.is_whole:
             found += _of_event(recording, step, since_ns)
 
@@ -285,6 +287,26 @@ def _reactions(
         if not any(moment.repeats(other) for other in [*evidence, *reactions]):
             reactions.append(moment)
     return reactions
+
+
+def _causes_of_cited_actions(diagram: Diagram) -> set[Step]:
+    """Return the steps that led to an event, or to a message between nodes, that the evidence cites.
+
+    We do not follow a response back. Its own request is part of the evidence, and any other came only at the same time.
+    """
+    pending = list(filter(_is_cited_action, diagram.decisive))
+    causes: set[Step] = set()
+    while pending:
+        earlier = set(diagram.causes.get(pending.pop(), ())) - causes
+        causes |= earlier
+        pending += earlier
+    return causes
+
+
+def _is_cited_action(step: Step) -> bool:
+    if isinstance(step, Note):
+        return step.is_evidence
+    return step.rank is StepRank.ESSENTIAL and all(name.strip() != CLIENT for name in step.lifelines)
 
 
 def _failovers(
@@ -324,13 +346,13 @@ def _of_event(recording: Recording, note: Note, since_ns: int) -> Iterator[tuple
         yield _Reaction.EVENT_AFTER_FAULT if note.time_ns > since_ns else _Reaction.EARLIER_EVENT, moment
 
 
-def _of_message(arrow: Arrow, first_ns: int, until_ns: int) -> Iterator[tuple[_Reaction, _Moment]]:
-    """Yield a message that came late or twice, the one that set off the violation, or a request of a client."""
+def _of_message(arrow: Arrow, first_ns: int, until_ns: int, *, is_cause: bool) -> Iterator[tuple[_Reaction, _Moment]]:
+    """Yield a message that came late or twice, the one that set off the violation, or a request that led to it."""
     sender, receiver = arrow.senders[0].strip(), arrow.receivers[0].strip()
     arrival = f'{receiver} received "{arrow.label}" from {sender}'
     if arrow.remark in UNUSUAL_ARRIVALS and arrow.time_ns <= until_ns:
         yield _Reaction.UNUSUAL_ARRIVAL, _Moment(arrow.time_ns, f"{arrival} {UNUSUAL_ARRIVALS[arrow.remark]}", -1)
-    elif sender == CLIENT and arrow.rank is not StepRank.ESSENTIAL and arrow.time_ns <= first_ns:
+    elif sender == CLIENT and is_cause and arrow.rank is not StepRank.ESSENTIAL and arrow.time_ns <= first_ns:
         # The evidence tells the essential requests, and one that came after it cannot have caused it.
         yield _Reaction.REQUEST, _Moment(arrow.time_ns, f"a client asked {receiver}: {arrow.label}", -1)
     elif arrow.arrived_ns == until_ns and sender != CLIENT and not arrow.is_answer and not arrow.lost:

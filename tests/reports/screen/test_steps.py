@@ -15,6 +15,7 @@ from chaosctl.reports.screen.of_run import screen_of
 from chaosctl.reports.screen.steps import AT_THE_END, MAX_STEPS, steps_of
 from chaosctl.reports.screen.why import why_notes
 from chaosctl.reports.wording.formatting import time_text
+from tests.analysis.metrics.run_builder import MS, RunBuilder
 from tests.conftest import expected_failures
 
 
@@ -105,3 +106,18 @@ def test_a_missing_failover_is_explained_even_after_a_pass(simulated, failover, 
     run = simulated(primary_backup(f'failover = "{failover}"', '{ kind = "crash", target = "n1", at = "1s" }'))
     assert run.verdict.verdict == "pass"
     assert bool(why_notes(run)) == is_explained
+
+
+def test_a_request_that_came_only_at_the_same_time_as_the_evidence_is_no_step(store):
+    run = RunBuilder(1, pattern="", subject_kind="service", workload="register", leader_event=None)
+    run.call(1000, 10, f="write", value=[3, 30], client="c1").call(1009, 10, value=[3, None], client="c2")
+    for number, (at_ms, client, f) in enumerate([(1000, "c1", "write"), (1009, "c2", "read")]):
+        run.message(at_ms, client, "n1", id=number, type=f, msg_id=1)
+        run.message(at_ms, "n1", "n1", "delivered", id=number, src=client)
+    run.message(1009.5, "n1", "c1", type="write_ok", in_reply_to=1)
+    evidence = [{"text": "n1 acknowledged the write", "time_ns": 1010 * MS, "operations": [1]}]
+    failed = {"result": "fail", "why": "It went wrong.", "evidence": evidence}
+
+    steps = steps_of(store(run, {"verdict": "fail", "as_expected": False, "checks": {"some-check": failed}}))
+
+    assert [step.when for step in steps] == [time_text(1010 * MS)]
