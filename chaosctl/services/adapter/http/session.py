@@ -339,6 +339,8 @@ class HttpSession:
         if is_html and body.lstrip().startswith(b"<"):  # Express calls any text HTML.
             # Markup may hide a secret or be part of one, so we mask both the page and its text.
             body = visible_text(self.masked_text(body)).encode(errors="replace") or body
+        if response.status >= HTTPStatus.BAD_REQUEST:  # In a value, a final newline may be the very mistake.
+            body = self.masked_text(body).rstrip().encode(errors="replace")  # A secret may end with one.
         limit = MAX_REJECTION_CHARACTERS if response.status in BAD_BODY_STATUSES else MAX_SHOWN_CHARACTERS
         return f"status {response.status} {self._quote(body, limit)}".rstrip()
 

@@ -306,3 +306,8 @@ def test_an_error_page_is_quoted_by_its_text_without_secrets(service, start):
     page = b"<!DOCTYPE html><style>" + b"p { margin: 0 }" * 99 + b"</style><h1>No</h1>\n<p>top&amp;secret-cookie<![x]>"
     quoted = session.describe(Response(403, page, {b"content-type": "text/html"}, []))
     assert quoted.replace("*", "") == "status 403 'No '"
+
+
+@pytest.mark.parametrize(("status", "quoted"), [(500, "'7'"), (200, r"'7\n'")])
+def test_only_an_error_is_quoted_without_its_final_newline(start, status, quoted):
+    assert start("n1").describe(Response(status, b"7\n", {}, [])) == f"status {status} {quoted}"
