@@ -26,7 +26,7 @@ NOTABLE_SHARE = 0.1
 
 MIN_NOTABLE_COUNT = 5
 
-MAX_BODY_CHARS = 90
+MAX_BODY_CHARS = 80
 """With the words before it, a quote fits two lines."""
 
 
@@ -73,16 +73,18 @@ def undeclared_status_hints(recording: Recording) -> Iterator[str]:
 
 
 def server_error_note(recording: Recording) -> str:
-    """Return the most frequent 5xx that the load has got, with one of its responses, or "" if it got none."""
+    """Return the most frequent 5xx that the load has got, with its most frequent body, or "" if it got none."""
     errors = [call for call in _sent_calls(recording) if call.last.status >= HTTPStatus.INTERNAL_SERVER_ERROR]
     if not errors:
         return ""
     [(status, count)] = Counter(call.last.status for call in errors).most_common(1)
-    first = next(call for call in errors if call.last.status == status)
-    _request, _status, body = first.last.error_description.partition(f"status {status} ")
-    return join_nonempty(
-        ": ", f"{count_text(count, 'request')} got status {status}", shorten_prose(body, MAX_BODY_CHARS)
-    )
+    descriptions = [call.last.error_description for call in errors if call.last.status == status]
+    bodies = Counter(description.partition(f"status {status} ")[2] for description in descriptions)
+    [(body, body_count)] = bodies.most_common(1)
+    note = f"{count_text(count, 'request')} got status {status}"
+    if body and body_count < count:
+        note += f", {body_count:,} of them with"
+    return join_nonempty(": ", note, shorten_prose(body, MAX_BODY_CHARS))
 
 
 def refused_503_hint(recording: Recording) -> str:

@@ -103,13 +103,21 @@ def _problem_count(run: StoredRun, problem: Problem) -> int:
 
 
 def _failed_requests(run: StoredRun) -> str:
-    """Return how many requests failed before any fault, and with which error."""
+    """Return how many requests failed before any fault and with which error, and how many failed in all."""
     calls = _calls_failed_without_fault(run.recording)
     if not calls:
         return ""
     under_load = _under_load(run.recording, calls)
-    when = "without a fault" if under_load else "at startup"
-    text = f"{count_text(len(calls), 'request')} failed {when}: {shorten(_main_error(run, calls), MAX_QUOTE_CHARS)}"
+    failed_count = sum(not call.is_in_time for call in demand_of(run.recording).calls)
+    if not under_load:
+        text = f"{count_text(len(calls), 'request')} failed at startup"
+    elif failed_count > len(calls):
+        text = f"{count_text(failed_count, 'request')} failed, {len(calls):,} of them before any fault"
+    else:
+        text = f"{count_text(len(calls), 'request')} failed without a fault"
+    if len({call.last.error_label for call in calls}) > 1:
+        text += ", most often with"
+    text += f": {shorten(_main_error(run, calls), MAX_QUOTE_CHARS)}"
     if under_load and all(call.last.retry_after for call in under_load):
         return f"{text}. Lower {load_key(run.recording)}."
     return text
