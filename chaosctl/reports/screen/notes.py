@@ -15,6 +15,7 @@ from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.facts.consensus.member_changes import committed_changes
 from chaosctl.analysis.facts.run.fault_commands import commands_by_occurrence
 from chaosctl.analysis.facts.run.phases import Phases
+from chaosctl.analysis.facts.run.stages import is_release
 from chaosctl.analysis.facts.run.steps import early_stop
 from chaosctl.analysis.findings.gravity import Gravity, gravity_of
 from chaosctl.analysis.findings.shown_outages import length_of, listed_outages, longest_outage
@@ -96,6 +97,7 @@ def notes_of(run: StoredRun) -> list[NoteLine]:
         *_labelled(DETAIL if failed_checks(run) else "Range", _wide_ranges(run, verdict)),
         *_notes_on_startup(run),
         *adapted[1:],
+        *_labelled("Counted", [_how_waiting_counts(run)]),
         *_labelled(DETAIL, _details(run, verdict)),
     ]
     return sorted(first_of_each(notes, attrgetter("text")).values(), key=lambda note: note.label == DETAIL)
@@ -203,6 +205,13 @@ def _waiting_requests(run: StoredRun) -> str:
     if not waited:
         return ""
     return f"{count_text(len(waited), 'request')} hung until the fault ended, and then succeeded."
+
+
+def _how_waiting_counts(run: StoredRun) -> str:
+    """Reconcile two availabilities of the table, such as 0 % during faults and 100 % in the whole run."""
+    if failed_checks(run) or is_release(run.recording) or not _waiting_requests(run):
+        return ""
+    return "A request that waits out a fault counts as unavailable during faults, but as available in the whole run."
 
 
 def _wide_ranges(run: StoredRun, verdict: VerdictDocument) -> Iterator[str]:
