@@ -147,13 +147,16 @@ def assert_lengths_are_the_stored_ones(texts, run):
 def assert_requests_agree(texts, game, run):
     failed = sum(run.metrics.find("operations", type=each).value for each in ("fail", "info", "late"))
     stated, total = map(int, the_only(FAILURES, texts) or (0, 0))
-    assert stated == failed or (not stated and run.verdict.verdict == "unknown")  # That tells its reason instead.
+    later = int(the_only(r", and (\d+) of \d+ later", texts) or 0)
+    assert stated + later == failed or (
+        not stated and run.verdict.verdict == "unknown"
+    )  # That tells its reason instead.
     legend = re.search(r'(?s)<figcaption class="key">.*?</figcaption>', page.render(run))[0]
     counts = {label: int(count) for count, label in re.findall(r">(\d+) ([a-z ]+)</span>", legend)}
     assert sum(counts.get(label, 0) for label in FAILED) == failed
     assert sum(map(int, re.findall(r"(\d+) of \d+ requests", game))) == failed
-    if stated:
-        assert sum(counts.get(label, 0) for label in SUCCESSES) == total - failed
+    if total:
+        assert sum(counts.get(label, 0) for label in SUCCESSES) == total - stated
     if failed:
         reasons = reasons_by_phase(run)["all"]
         assert sum(reason.operations for reason in reasons) == failed
@@ -227,7 +230,7 @@ def test_an_outage_of_reads_and_writes_names_neither(simulated):
 
 
 @pytest.mark.conformance
-def test_the_count_of_requests_includes_every_write_that_is_counted_as_lost(simulated):
+def test_a_count_of_requests_names_its_period_beside_lost_writes_of_the_grace_period(simulated):
     run = simulated("""
         seed = 1
         duration = "300ms"
@@ -240,7 +243,9 @@ def test_the_count_of_requests_includes_every_write_that_is_counted_as_lost(simu
     """)
     screen = unwrapped(first_screen(run))
     sent = [row for row in run.recording.operations if row.type == "invoke" and not (row.probe or row.final)]
-    assert int(re.search(LOST, screen)[1]) < int(re.search(FAILURES, screen)[2]) == len(sent)
+    total = int(re.search(rf"{FAILURES} in (?:the first )?300 ms", screen)[2])
+    assert total == sum(row.time < 300_000_000 for row in sent)
+    assert total < int(re.search(LOST, screen)[1]) < len(sent)
 
 
 def test_what_only_a_standby_lacks_is_not_counted_as_lost(store):

@@ -153,6 +153,12 @@ def fault_ended_before(recording: Recording, outage: OutageEstimate) -> FaultPer
     return None if active_faults(recording, outage.start_ns, outage.end_ns) else last
 
 
+def only_fault_during(recording: Recording, outage: OutageEstimate) -> FaultPeriod | None:
+    """Return the fault with which an outage began, if no other was active from the last success to the last failure."""
+    faults = active_faults(recording, outage.earliest_start_ns, outage.at_least[1])
+    return faults[0] if len(faults) == 1 and faults[0].start_ns <= outage.cause_ns else None
+
+
 def kinds_down_longest(recording: Recording) -> list[str]:
     """Return the `kinds` of the system's longest outage."""
     longest = longest_outage(recording)

@@ -28,7 +28,7 @@ from chaosctl.recording.spans import merge_spans
 from chaosctl.reports.details.anomalies import found_anomalies
 from chaosctl.reports.wording.formatting import PHASE_LABELS
 from chaosctl.support.text import printable
-from chaosctl.support.units import END_OF_TIME, duration_words
+from chaosctl.support.units import END_OF_TIME, NS_PER_S, duration_words
 
 NOTABLE_SHARE = 0.005
 MIN_NOTABLE_COUNT = 5
@@ -43,22 +43,40 @@ TITLE = "Why requests were unavailable, and what that cost"
 def counted_requests(run: StoredRun) -> list[Call]:
     """Return the requests that every format counts, so that the counts of one screen share their window.
 
-    These are the requests behind `availability`, because the healthy grace period would flatter the ratio. But failures
-    and damage are counted there too, so a run that has some of those counts all requests. So does a shrunk run, whose
-    screen gives that number as its size.
+    These are the requests behind `availability`, because the healthy grace period would flatter the ratio. Only a
+    shrunk run counts all requests, because its screen gives that number as its size.
     """
     demand = demand_of(run.recording)
-    calls, before_grace = demand.calls, demand.calls_of(Slice())
-    has_failed_in_grace = sum(not call.is_in_time for call in calls) > sum(not call.is_in_time for call in before_grace)
-    has_damage = any(anomaly.damage for anomaly in found_anomalies(run))
-    return calls if has_failed_in_grace or has_damage or run.experiment.generated.is_shrunk else before_grace
+    return demand.calls if run.experiment.generated.is_shrunk else demand.calls_of(Slice())
 
 
 def failures_text(calls: Sequence[Call]) -> str:
     """Return "3 of 20 requests failed", or "" if all of them succeeded in time."""
     failed = [call for call in calls if not call.is_in_time]
-    have_timed_out = all(call.was_given_up for call in failed)
-    return f"{len(failed)} of {len(calls)} requests {'timed out' if have_timed_out else 'failed'}" if failed else ""
+    return f"{len(failed)} of {len(calls)} requests {_failure_verb(failed)}" if failed else ""
+
+
+def failures_of_run_text(run: StoredRun) -> str:
+    """Return how many of the `counted_requests` failed, and how many later ones. It is "" if no request failed.
+
+    The text names its period if the screen has counts that include the grace period, as those of damage do.
+    """
+    demand, counted = demand_of(run.recording), counted_requests(run)
+    failed = [call for call in demand.calls if not call.is_in_time]
+    later_count = len(demand.calls) - len(counted)
+    if not (failed and counted and later_count):
+        return failures_text(demand.calls)
+    failed_count = sum(not call.is_in_time for call in counted)
+    text = f"{failed_count} of {len(counted)} requests {_failure_verb(failed)}"
+    duration = duration_words(demand.phases.duration_ns / NS_PER_S, digits=3)
+    if failed_later_count := len(failed) - failed_count:
+        return f"{text} in the first {duration}, and {failed_later_count} of {later_count} later"
+    has_damage = any(anomaly.damage for anomaly in found_anomalies(run))
+    return f"{text} in {duration}" if has_damage else text
+
+
+def _failure_verb(failed: Sequence[Call]) -> str:
+    return "timed out" if all(call.was_given_up for call in failed) else "failed"
 
 
 def reasons_by_phase(run: StoredRun) -> dict[PhaseName, list[FailureReason]]:

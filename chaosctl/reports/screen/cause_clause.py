@@ -10,6 +10,7 @@ from chaosctl.analysis.findings.blame import Blame, fault_behind_command
 from chaosctl.experiment.suggestions import join_names
 from chaosctl.faults.fault import Fault
 from chaosctl.faults.node_faults import Crash, Pause
+from chaosctl.faults.wording import name_nodes
 from chaosctl.recording.recording import Recording
 from chaosctl.reports.screen.layout import COLUMNS, INDENT
 from chaosctl.reports.timeline.facts import leader_role_at
@@ -54,6 +55,12 @@ def _with_fault_names(faults: Sequence[FaultPeriod], outcome: str) -> str:
 def _past_event(recording: Recording, fault: FaultPeriod) -> str:
     leaders = leader_role_at(recording, fault.row, fault.start_ns)
     return past_fault_clause(fault.row, recording.info.nodes, leaders)
+
+
+def fault_with_victims(period: FaultPeriod) -> str:
+    """Return "the pause of n2" for a fault that stops nodes, and otherwise only a noun, such as "the partition"."""
+    victims = f" of {name_nodes(period.row.targets)}" if period.row.fault.stops_node_as else ""
+    return fault_noun(period.row.fault) + victims
 
 
 def fault_noun(fault: Fault) -> str:

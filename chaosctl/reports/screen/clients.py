@@ -3,6 +3,7 @@
     The system was down for 0.34–0.39 s, and 41 of 600 requests timed out.
     The system was down for 0.13–0.16 s, but requests waited, and none failed.
     The majority stayed up, but the minority had an outage of 1.00–1.06 s.
+    The system was down for 0.88–1.20 s after the crash of n2, and 10 of 988 requests timed out.
     The worst region, dub, was down for 30.70–32.39 s; in all, 183 of 1780 requests failed.
 
 It tells both, because neither implies the other: requests can wait out an outage, and fail without one.
@@ -21,10 +22,11 @@ from chaosctl.analysis.findings.shown_outages import (
     kinds_down_longest,
     longest_outage,
     longest_outage_in,
+    only_fault_during,
     worse_local_outage,
 )
 from chaosctl.analysis.findings.unclear_reads import unclear_reads
-from chaosctl.analysis.metrics.demand import Slice, demand_of
+from chaosctl.analysis.metrics.demand import demand_of
 from chaosctl.analysis.metrics.outage_estimate import OutageEstimate
 from chaosctl.analysis.metrics.outages import outages_of
 from chaosctl.faults.node_faults import Crash
@@ -34,19 +36,19 @@ from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.recording import Recording
 from chaosctl.reports.details.anomalies import failed_checks
 from chaosctl.reports.details.failed_requests import (
-    counted_requests,
     crowded_out_count,
     failures_at_startup,
-    failures_text,
+    failures_of_run_text,
     failures_without_fault,
 )
 from chaosctl.reports.details.tables import overall_value
+from chaosctl.reports.screen.cause_clause import fault_with_victims
 from chaosctl.reports.screen.strip import has_many_faults
 from chaosctl.reports.screen.values import measured_text
 from chaosctl.reports.timeline.outage_words import kinds_text, outage_text
 from chaosctl.reports.wording.formatting import join_nonempty
 from chaosctl.support.text import plural
-from chaosctl.support.units import NS_PER_S, duration_words
+from chaosctl.support.units import duration_words
 
 LATENCY_RISE = 2
 """The answer mentions a latency that is this many times as high during faults as before them."""
@@ -60,7 +62,7 @@ def clients_clause(run: StoredRun) -> str:
         failover = measured_text(run, "failover-time", overall_value(run, "failover-time"))
         return f"the failover took {failover}" if failover else ""
 
-    outage, failures = outage_clause(run), _failures_clause(run)
+    outage, failures = outage_clause(run), failures_of_run_text(run)
     if not outage:
         return join_nonempty(", but ", requests_clause(run), "" if failures else _latency_clause(run))
     if failures or worse_local_outage(run.recording):
@@ -80,7 +82,8 @@ def brief_clauses(run: StoredRun) -> list[str]:
     availability = measured_text(run, "availability", overall_value(run, "availability"))
     if not (counted_outages(run.recording) or _outage_of_worst_region(run)):
         return [f"{availability} succeeded"] if availability else []
-    return [f"downtime {_downtime_text(run)}", f"{availability} succeeded" if _failures_clause(run) else "waited out"]
+    outcome = f"{availability} succeeded" if failures_of_run_text(run) else "waited out"
+    return [f"downtime {_downtime_text(run)}", outcome]
 
 
 # The requests.
@@ -98,28 +101,13 @@ def requests_clause(run: StoredRun) -> str:
         if not calls[0].is_in_time:
             return "the only request failed"
         return "the only request was rejected" if rejected_count else f"the only request {outcome}"
-    if failures := _failures_clause(run):
+    if failures := failures_of_run_text(run):
         return failures
     exception = _waited_remark(run.recording) + _exception_for(run.recording)
     if rejected_count:
         rejections = f"{rejected_count} {plural(rejected_count, 'rejection')}"
         return f"every request got a response in time{exception}, including {rejections}"
     return f"every request {outcome}{exception}"
-
-
-def _failures_clause(run: StoredRun) -> str:
-    calls = counted_requests(run)
-    clause = failures_text(calls)
-    # The availability leaves the grace period out, so a count with it looks better.
-    if clause and _shows_availability(run) and len(calls) > len(demand_of(run.recording).calls_of(Slice())):
-        grace_s = (run.recording.info.end_ns - run.recording.info.load_end_ns) / NS_PER_S
-        return f"{clause} in the run and the {duration_words(grace_s, digits=2)} after it"
-    return clause
-
-
-def _shows_availability(run: StoredRun) -> bool:
-    """After a failed check, steps take the place of the table."""
-    return not failed_checks(run) or any(threshold.metric == "availability" for threshold in run.thresholds)
 
 
 def _waited_remark(recording: Recording) -> str:
@@ -163,8 +151,8 @@ def outage_clause(run: StoredRun) -> str:
     if regional := _outage_of_worst_region(run):
         [region] = regional.homes
         kind = f"for {kinds_text(regional.kinds)} requests, " if regional.kinds else ""
-        late = _after_fault_phrase(recording, regional.outage)
-        return f"{kind}the worst region, {region}, was down for {_downtime_text(run)}{late}"
+        when = _after_fault_phrase(recording, regional.outage) or _which_fault_phrase(run, regional.outage)
+        return f"{kind}the worst region, {region}, was down for {_downtime_text(run)}{when}"
     return _system_outage_clause(run)
 
 
@@ -172,20 +160,27 @@ def _system_outage_clause(run: StoredRun) -> str:
     """Return the longest outage of the system, and one of some clients that was surely longer. It may be ""."""
     recording = run.recording
     system, local = downtime_subject(recording), worse_local_outage(recording)
-    if not counted_outages(recording):
-        return f"{system} stayed up, but {_local_outage_clause(run, local)}" if local else ""
+    local_when = _which_fault_phrase(run, local.outage) if local else ""
+    longest = longest_outage(recording)
+    if longest is None:
+        return f"{system} stayed up, but {_local_outage_clause(run, local)}{local_when}" if local else ""
 
     kinds = kinds_down_longest(recording)
     kind = f"for {kinds_text(kinds)} requests, " if kinds else ""
-    late = _after_fault_phrase(recording, longest_outage(recording))
-    clause = f"{kind}{system} was down for {_length_of_longest_outage(run)}{late}"
+    clause = f"{kind}{system} was down for {_length_of_longest_outage(run)}"
+    late = _after_fault_phrase(recording, longest)
+    when = late or _which_fault_phrase(run, longest)
     if local is None:
-        return clause
+        return f"{clause}{when}"
     if late:  # In this order, the phrase cannot seem to be about both outages.
-        return f"{_local_outage_clause(run, local)}, and {clause}"
+        return f"{_local_outage_clause(run, local)}{local_when}, and {clause}{late}"
+    if not when:  # A single phrase at the end is about both outages.
+        local_when = ""
+    if when != local_when:
+        clause += when
     if local.kinds not in ([], kinds):
-        return f"{clause}, and {_local_outage_clause(run, local)}"
-    return f"{clause}, and {_victims_of(recording, local)} for {outage_text(run, local.outage)}"
+        return f"{clause}, and {_local_outage_clause(run, local)}{local_when}"
+    return f"{clause}, and {_victims_of(recording, local)} for {outage_text(run, local.outage)}{local_when}"
 
 
 def _outage_of_worst_region(run: StoredRun) -> ListedOutage | None:
@@ -203,6 +198,22 @@ def _after_fault_phrase(recording: Recording, outage: OutageEstimate | None) -> 
     if isinstance(fault, Crash):
         return f" after the restart of {name_nodes(period.row.targets)}"
     return f" after {fault.noun_phrase(None)} had {'healed' if isinstance(fault, Partition) else 'ended'}"
+
+
+def _which_fault_phrase(run: StoredRun, outage: OutageEstimate) -> str:
+    """Return " during the pause of n3" if a run has different faults, or "". It tells the time, and claims no cause.
+
+    After a failed check, the answer names only the faults behind that failure.
+    """
+    recording = run.recording
+    period = only_fault_during(recording, outage)
+    names = set(map(fault_with_victims, Phases.of(recording).faults))
+    if period is None or len(names) == 1 or failed_checks(run) or _step_of_longest_outage(recording):
+        return ""
+    name = fault_with_victims(period)
+    if isinstance(period.row.fault, Crash) or period.row.fault.is_instant:
+        return f" after {name}"
+    return f" during {name}" if outage.at_least[1] <= period.end_ns else f" after {name} began"
 
 
 def _local_outage_clause(run: StoredRun, local: ListedOutage) -> str:

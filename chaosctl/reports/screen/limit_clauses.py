@@ -3,7 +3,6 @@
 from chaosctl.analysis.findings.blame import blame_of
 from chaosctl.analysis.metrics import measures_damage
 from chaosctl.analysis.verdict.missed_thresholds import faults_of_missed_requests
-from chaosctl.faults.wording import name_nodes
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.files.verdict_document import (
     ThresholdResult,
@@ -14,7 +13,7 @@ from chaosctl.reports.details.anomalies import (
     failed_checks,
 )
 from chaosctl.reports.details.tables import unit_of
-from chaosctl.reports.screen.cause_clause import MAX_CAUSES, fault_noun, with_causes
+from chaosctl.reports.screen.cause_clause import MAX_CAUSES, fault_with_victims, with_causes
 from chaosctl.reports.screen.clients import clients_clause, requests_clause
 from chaosctl.reports.screen.data_clause import data_clause, has_idle_stale_leader
 from chaosctl.reports.screen.values import NOT_MEASURED, measured_text
@@ -65,10 +64,7 @@ def _with_faults_of_its_time(recording: Recording, missed: ThresholdResult, clau
     faults = faults_of_missed_requests(missed, recording)
     if not faults or len(faults) > MAX_CAUSES:
         return clause
-    nouns = []
-    for period in faults:
-        victims = f" of {name_nodes(period.row.targets)}" if period.row.fault.stops_node_as else ""
-        nouns.append(fault_noun(period.row.fault) + victims)
+    nouns = map(fault_with_victims, faults)
     return f"with {' and '.join(dict.fromkeys(nouns))}, {clause}"
 
 

@@ -28,7 +28,7 @@ def judged(store):
 
 
 @pytest.mark.thorough
-def test_a_count_of_requests_beside_an_availability_says_that_it_covers_more_time(simulated):
+def test_a_count_of_requests_beside_damage_covers_the_duration_and_says_so(simulated):
     run = simulated("""
         seed = 1
         duration = "1500ms"
@@ -40,8 +40,9 @@ def test_a_count_of_requests_beside_an_availability_says_that_it_covers_more_tim
     """)
     counted = re.search(r"\d+ of (\d+) requests (.*)", screen_of(run).answer)
     assert failed_checks(run)
-    assert int(counted[1]) > 50 * 1.5
-    assert "500 ms" in counted[2]
+    sent = [row for row in run.recording.operations if row.type == "invoke" and not (row.probe or row.final)]
+    assert int(counted[1]) == sum(row.time < 1_500_000_000 for row in sent)
+    assert "1.5 s" in counted[2]
 
 
 def test_an_invariant_that_failed_beside_damage_is_told_with_its_reason(store):
