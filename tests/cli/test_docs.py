@@ -291,9 +291,8 @@ def test_commands_exit_as_documented(page, size, checkout):
         skipped |= {command for _, command, _ in CLASSIC_MISTAKE.findall(page.read_text("utf-8"))}
     if page in GUIDE:  # No later command needs these runs, and another test compares their outputs.
         skipped |= {output.command for output in write_tables.shown(page)}
-    if page.name == "results.zh.md":
-        skipped |= {output.command for output in PLAIN_OUTPUTS if output.page in GUIDE}
-        skipped |= {command.text for command in find_commands(QUESTIONS)}
+    if page.name == "results.zh.md":  # It repeats these pages.
+        skipped |= {command.text for english in (QUESTIONS, *GUIDE) for command in find_commands(english)}
     failures = []
     for command in dict.fromkeys(find_commands(page)):
         if command.text in skipped or any(word in command.text for word in WORDS_THAT_NEED_SERVERS):

@@ -87,6 +87,8 @@ def _finding(run: StoredRun, name: str, check: CheckResult, *, is_first: bool) -
     The answer has the claim of the first check. That of a further invariant is quoted if it fits, because no other
     block tells it, and it is often the cause.
     """
+    if check.has_exits:
+        return "a node exited unexpectedly"
     claim = as_clause(check.claim)
     if claim and not is_first and gravity_of(check) is Gravity.INVARIANT and _fits(name, claim):
         return claim

@@ -85,10 +85,13 @@ def test_an_exit_comes_first_with_its_error_in_one_piece_although_the_data_is_un
         "progress": exited | {"why": f"n1 exited unexpectedly at 0.515 s with status 1: {error}."},
     }
 
-    _headline, first, second, *_others = first_screen(store(builder, verdict)).splitlines()
+    _headline, first, second, *others = first_screen(store(builder, verdict)).splitlines()
 
     assert "n1 exited" in first
     assert error in second
+    [row] = [line for line in others if "progress" in line]
+    assert "exited" in row
+    assert "recover" not in row
 
 
 @pytest.mark.conformance
