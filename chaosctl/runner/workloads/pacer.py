@@ -52,6 +52,8 @@ class Pacer:
 
         self.limited_load_count = 0
         """How many requests of the load have got a 429."""
+        self.refused_count = 0
+        """How often a node has refused one of our own requests as unavailable. That does not change the rate."""
         self.max_in_flight: int | None = None
         """The bound for each node. Only a service has one."""
         self.patience_ns = 0

@@ -25,6 +25,7 @@ from chaosctl.runner.subjects.deployment import Parts
 from chaosctl.runner.workloads.parts.around_faults import AroundFaults
 from chaosctl.runner.workloads.records import Records
 from chaosctl.runner.workloads.workload import Invocation
+from chaosctl.services.deployment.race_pause import RacePause
 from chaosctl.services.experiment.model import ServiceExperiment
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
 
@@ -62,6 +63,7 @@ class Checkpoints:
         self._timeout_ns = parts.recovery_timeout_ns
         self._describe_run = parts.describe_run
         self._random = random
+        self._race_pause = RacePause(parts)
         self._unviolated = checks_with_proofs(parts.check_names, parts.describe_run(0))
         self._violated: list[str] = []
         self._spent_ns = 0
@@ -77,6 +79,7 @@ class Checkpoints:
             node_count = self._random.choice((1, len(nodes)))
             self._send(group, self._random.sample(nodes, node_count), to_any_node=False)
             await self._clients.finish_probes()
+            await self._race_pause.wait_if_refused(deadline_ns)
             if self._clock.now_ns() >= deadline_ns:
                 return
 

@@ -1,5 +1,7 @@
 """Whole runs on generated services: a correct one passes whatever its habits, and a bug fails its own check."""
 
+from collections import Counter
+
 import pytest
 
 from chaosctl.support.errors import RunError
@@ -31,7 +33,10 @@ def assert_right_verdict(run, service):
         [threshold] = verdict.thresholds
         assert threshold.result == "fail" or (threshold.result == "unknown" and skip_at_end(verdict.disturbance))
     elif bug:
-        assert fails_given_time(bug.violates, run.finished.recording), run.why
+        checks = [bug.violates]
+        if bug.violates == "linearizable" and service.writes == "accepted":
+            checks.append("durability")  # Reads may lag behind a 202, so only a final read is sure to prove the bug.
+        assert any(fails_given_time(check, run.finished.recording) for check in checks), run.why
         assert ends_as(verdict, "fail"), run.why
     elif service.changes_empty_reads:
         assert ends_as(verdict, "unknown"), run.why
@@ -72,6 +77,15 @@ def test_a_drawn_service_gets_its_verdict(on_processes, number):
 def test_a_rare_combination_gets_its_verdict(on_processes, words):
     service = Service.from_words(words.split())
     assert_right_verdict(on_processes(experiment_file(service)), service)
+
+
+@pytest.mark.conformance
+@pytest.mark.processes
+def test_a_rate_limit_that_responds_with_503_lets_most_races_through(on_processes):
+    run = on_processes(experiment_file(Service(rate_limit="503"), faults="[]"))
+    updates = [row for row in run.finished.recording.operations if row.probe and row.f == "update"]
+    outcomes = Counter(row.type for row in updates)
+    assert outcomes["ok"] > 3 * outcomes["fail"]
 
 
 @pytest.mark.thorough
