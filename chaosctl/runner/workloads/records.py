@@ -14,7 +14,8 @@ delete. So clients follow three rules, on which the checks rely:
 2. They delete it at most once, and only when none of its writes may still take effect.
 3. Then they only read it, because a later write may rightly create it again, or change the next holder of its ID.
 
-The exception to rule 2 is a service whose update rejects a deleted record. There, some updates race with the delete.
+The exception to rules 2 and 3 is a service whose update rejects a deleted record. There, some updates race with the
+delete, and the step without a fault sends some just after it.
 
 A delete that finds nothing proves no loss, because a proxy may have repeated it. So after a fault, clients delete a
 record only once a read has found it again. One that is lost stays for the final reads.
@@ -121,7 +122,7 @@ class RecordsOptions(WorkloadOptions, frozen=True):
     update_refuses_deleted: bool = False
     """Whether `update` has `missing`, and so promises not to bring a deleted record back."""
     races_deletes: bool = False
-    """Whether updates race with deletes. They do with that promise, unless the service is only `eventual`."""
+    """Whether updates race with deletes, and follow them. They do with that promise, unless the service is only `eventual`."""
     versioned: tuple[str, ...] = ()
     """The writes that send the `{version}` of a read."""
 
@@ -295,7 +296,7 @@ class Records(Workload):
             if "create" in self.options.retried:
                 first = self.create()
                 yield [first, self.begin(first)]
-            yield from self._whole_life(races_delete=self.options.races_deletes and number % 2 == 1)
+            yield from self._whole_life(races_delete=number % 2 == 1)
         if "update" in self.options.versioned:
             yield from self._version_races(count, random)
 
@@ -324,8 +325,20 @@ class Records(Workload):
             yield [self.update(name), self.update(name)]
             yield self.part(AroundFaults).at_every_node([self.read(name)])
         if "delete" in self.options.sends and self.may_delete(record):
-            rivals = [self.update(name)] if races_delete and self.may_update(record) else []
-            yield [*rivals, self.delete(name)]
+            yield from self._end_of_life(record, races_delete=races_delete)
+
+    def _end_of_life(self, record: _Record, *, races_delete: bool) -> Iterator[list[Invocation]]:
+        """Delete a record. If the service promises to reject an update of it from then on, send one.
+
+        A race would test that promise only if its update happened to arrive last.
+        """
+        name = record.name
+        may_update = self.options.races_deletes and self.may_update(record)
+        rivals = [self.update(name)] if races_delete and may_update else []
+        yield [*rivals, self.delete(name)]
+        yield self.part(AroundFaults).at_every_node([self.read(name)])
+        if may_update and self.is_deleted(name):
+            yield [self.update(name)]
             yield self.part(AroundFaults).at_every_node([self.read(name)])
 
     def take_all_names(self) -> list[int]:

@@ -30,6 +30,7 @@ CHECKS = (
 ROUNDS, ROUND_MS = 60, 12
 CRASH_MS = 500
 TIMEOUT_MS = 60
+OPENING_MS, OPENING_CREATES = 3500, 20
 
 
 @dataclass
@@ -64,6 +65,8 @@ class Service:
             key = self._new_id()
             self.first_values[key] = request["value"]
         elif f == "update" and key not in self.values and existed_at_arrival and self.bug == "checks too early":
+            self.revived.add(self.first_values[key])
+        elif f == "update" and key in self.deleted and key not in self.values and self.bug == "never checks":
             self.revived.add(self.first_values[key])
         elif key not in self.values and (f, self.on_missing) != ("update", "upsert"):
             is_ignored = f != "read" and self.on_missing == "ignore"
@@ -131,11 +134,27 @@ class Simulation:
         for number in range(ROUNDS):
             self._after(number * ROUND_MS, self._race if number % 2 else self._load)
         self._after(CRASH_MS, self._crash)
+        return self._finish().fault(CRASH_MS, CRASH_MS + 1, kind="crash", targets=["n1"])
+
+    def run_opening(self) -> RecordingBuilder:
+        """Send only the first groups of a plan, beside a few creates that may take the ID of a deleted record."""
+        for number in range(OPENING_CREATES):
+            self._after(number * OPENING_MS / OPENING_CREATES, lambda: self._send(self.workload.create()))
+        self._send_next_group(self.workload.opening(4, self.random))
+        return self._finish()
+
+    def _send_next_group(self, groups) -> None:
+        if group := next(groups, None):
+            for invocation in group:
+                self._send(invocation)
+            self._after(TIMEOUT_MS + 1, lambda: self._send_next_group(groups))
+
+    def _finish(self) -> RecordingBuilder:
         self._after(FINAL_READS_MS, lambda: [self._send(read) for read in self.workload.final()])
         while self._queue:
             self._now_ms, _, action = heapq.heappop(self._queue)
             action()
-        return self.history.fault(CRASH_MS, CRASH_MS + 1, kind="crash", targets=["n1"])
+        return self.history
 
     def _after(self, delay_ms: float, action: Callable[[], object]) -> None:
         heapq.heappush(self._queue, (self._now_ms + delay_ms, next(self._order), action))

@@ -32,7 +32,7 @@ class NoResurrection(Check):
 
     It fails if a read that began after the acknowledged delete returns the old value. The usual causes are a delete
     that is missing from a log or a snapshot, a replica that missed the delete and finds no tombstone, a cache that
-    keeps the record, and an update that races with the delete.
+    keeps the record, and an update that races with the delete or follows it.
 
     Over HTTP, a delete that found nothing counts as acknowledged too, because a proxy may have repeated it.
 
@@ -129,15 +129,18 @@ def _have_stayed(info: RunInfo, cases: Sequence[Resurrection]) -> bool:
 
 
 def _with_racing_write(finding: CheckResult, info: RunInfo, case: Resurrection) -> CheckResult:
-    """Cite the update that has raced with the delete of a record, if a read returned its value."""
+    """Cite the update that has raced with the delete of a record, or followed it, if a read returned its value."""
     if case.racing_write is None or info.data_type != "records":
         return finding
     update, delete = case.racing_write.call, case.delete.call
     value = value_text(case.racing_write.value)
-    raced = client_evidence(update.last, f"{caller_name(update)} raced the delete with an update to {value}")
+    if update.invoked.index > delete.last.index:
+        step, detail = f"updated the deleted record to {value}", f"The update to {value} was sent after the delete."
+    else:
+        step, detail = f"raced the delete with an update to {value}", f"The update to {value} had raced the delete."
     deleted, *reads = finding.evidence
-    finding = replace(finding, evidence=[deleted, raced, *reads])
-    finding = finding.with_detail(f"The update to {value} had raced the delete.")
+    updated = client_evidence(update.last, f"{caller_name(update)} {step}")
+    finding = replace(finding, evidence=[deleted, updated, *reads]).with_detail(detail)
     return finding.with_conflict(min(update.sent_ns, delete.sent_ns), max(update.ended_ns, delete.ended_ns))
 
 

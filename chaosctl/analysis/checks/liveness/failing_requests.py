@@ -4,7 +4,6 @@ The runner sees no outage there, because other requests of the same kind succeed
 errors with that of the first stage, by the same test as for a partial outage (`metrics/chance.py`).
 """
 
-from collections.abc import Iterator
 from http import HTTPStatus
 from typing import NamedTuple
 
@@ -14,7 +13,7 @@ from chaosctl.analysis.facts.run.stages import quiet_spans, version_at
 from chaosctl.analysis.metrics.chance import STRAY_CHANCE, are_too_many_for_chance
 from chaosctl.recording.calls import Call, calls_of, workload_calls
 from chaosctl.recording.event_types.runner import Version
-from chaosctl.recording.recording import Recording
+from chaosctl.recording.recording import Recording, cached_per_recording
 from chaosctl.recording.spans import Span
 from chaosctl.support.grouping import grouped
 
@@ -33,14 +32,16 @@ class FailingRequests(NamedTuple):
     """Whether chance hardly explains the excess."""
 
 
-def failing_requests(recording: Recording) -> Iterator[FailingRequests]:
-    """Yield the cases in order. A cluster has none, because it may respond with errors while it elects a leader."""
+@cached_per_recording
+def failing_requests(recording: Recording) -> list[FailingRequests]:
+    """Return the cases in order. A cluster has none, because it may respond with errors while it elects a leader."""
     spans = quiet_spans(recording)
     if recording.info.service.peers or not spans:
-        return
+        return []
     first_span, *later_spans = spans
     requests = _judged_requests(recording)
     usual_by_kind = grouped(_within(requests, first_span), lambda call: call.kind)
+    cases = []
     for span in later_spans:
         in_span = _within(requests, span)
         groups = grouped(in_span, lambda call: (version_at(recording, call.node, call.ended_ns), call.kind))
@@ -51,7 +52,8 @@ def failing_requests(recording: Recording) -> Iterator[FailingRequests]:
             count = len(calls) + 1
             if len(errors) > limit * count:
                 is_proven = are_too_many_for_chance(len(errors), count, limit)
-                yield FailingRequests(version, span, len(calls), errors, is_proven)
+                cases.append(FailingRequests(version, span, len(calls), errors, is_proven))
+    return cases
 
 
 def _judged_requests(recording: Recording) -> list[Call]:

@@ -32,8 +32,9 @@ class RollsOut(Check):
     - A ready replica keeps responding to an operation with an error, as the old version does if a migration adds a
       required column. That needs no wait for `recovery_timeout`, unless the replicas form a cluster.
     - Between two changes, a version responds to far more requests of one kind with a server error than in the first
-      stage. The limit is twice that ratio plus 5 %, or plus 3/n if the first stage had n > 60 such requests. If chance
-      can explain the excess, the result is unknown, and a longer `duration` decides.
+      stage. The limit is twice that ratio, plus the errors that the n requests of the first stage can have missed by
+      chance: 3/n, but at most 5 %. If chance can explain the excess, the result is unknown, and a longer `duration`
+      decides.
 
     Silence, and the statuses 429, 502, 503 and 504, are left to `progress` and count as downtime.
     """
@@ -52,7 +53,8 @@ class RollsOut(Check):
             return untested("The run rolled out no release.").with_advice("Add a table [release].")
         if not recording.complete:
             return untested("The recording is incomplete, so this check has no result.")
-        if suspect := next(failing_requests(recording), None):
+        if suspects := failing_requests(recording):
+            suspect = suspects[0]
             why = f"{_claim_about(suspect, recording)}, which may be chance."
             return untested(why, _first_error(suspect)).with_advice(longer_run_advice(recording))
         return passed("Each version started, and none kept failing.", stages=len(stages))

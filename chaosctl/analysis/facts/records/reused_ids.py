@@ -1,7 +1,7 @@
 """Finds the records that cannot be judged, because the service has used their ID again.
 
-Clients race some updates with the delete of their record. If the service gives the ID to a new record at once, as
-SQLite does by default, such a *late* update rightly changes the new record:
+Clients send some updates together with the delete of their record, or just after it. If the service gives the ID to a
+new record at once, as SQLite does by default, such a *late* update rightly changes the new record:
 
     update A to 7 --------------------------------------> ok
          delete A, with ID 5     create B, ok with ID 5         a read of ID 5 returns 7
@@ -27,7 +27,7 @@ from chaosctl.support.units import END_OF_TIME
 
 
 class _LateUpdate(NamedTuple):
-    """An update that was unfinished when the delete of its record was sent."""
+    """An update that had not ended when the delete of its record was sent."""
 
     record: RecordHistory
     value: int

@@ -109,3 +109,20 @@ def assert_revivals_are_found(ids: str, seeds: range) -> None:
 )
 def test_neither_a_proxy_nor_a_reused_id_hides_a_bug(ids, assert_found, seeds):
     assert_found(ids, seeds)
+
+
+@pytest.mark.thorough
+@pytest.mark.rows(ci={"seeds": [range(3)]})
+@pytest.mark.parametrize("seeds", [range(3), range(3, 60)], ids=str)
+@pytest.mark.parametrize("ids", IDS)
+def test_the_first_step_tells_whether_an_update_brings_a_deleted_record_back(ids, seeds):
+    for seed in seeds:
+        for on_missing in ("refuse", "ignore", "upsert"):
+            correct = Simulation(Service(ids, on_missing, repeat_share=REPEAT_SHARE * (seed % 2)), seed).run_opening()
+            assert [name for name in CHECKS if correct.check(name).result == "fail"] == [], (on_missing, seed)
+        broken = Service(ids, bug="never checks")
+        result = Simulation(broken, seed).run_opening().check("no-resurrection").result
+        if ids == "lowest":  # A new record may take each ID before the update comes, or before the read after it.
+            assert result != "pass" or not broken.revived, seed
+        else:
+            assert result == "fail", seed
