@@ -159,28 +159,38 @@ def outage_clause(run: StoredRun) -> str:
 def _system_outage_clause(run: StoredRun) -> str:
     """Return the longest outage of the system, and one of some clients that was surely longer. It may be ""."""
     recording = run.recording
-    system, local = downtime_subject(recording), worse_local_outage(recording)
-    local_when = _which_fault_phrase(run, local.outage) if local else ""
-    longest = longest_outage(recording)
-    if longest is None:
-        return f"{system} stayed up, but {_local_outage_clause(run, local)}{local_when}" if local else ""
+    longest, local = longest_outage(recording), worse_local_outage(recording)
+    if longest and local:
+        return _two_outages_clause(run, longest, local)
+    if longest:
+        when = _after_fault_phrase(recording, longest) or _which_fault_phrase(run, longest)
+        return f"{_longest_outage_clause(run)}{when}"
+    if local:
+        when = _which_fault_phrase(run, local.outage)
+        return f"{downtime_subject(recording)} stayed up, but {_local_outage_clause(run, local)}{when}"
+    return ""
 
-    kinds = kinds_down_longest(recording)
+
+def _longest_outage_clause(run: StoredRun) -> str:
+    kinds = kinds_down_longest(run.recording)
     kind = f"for {kinds_text(kinds)} requests, " if kinds else ""
-    clause = f"{kind}{system} was down for {_length_of_longest_outage(run)}"
-    late = _after_fault_phrase(recording, longest)
-    when = late or _which_fault_phrase(run, longest)
-    if local is None:
-        return f"{clause}{when}"
-    if late:  # In this order, the phrase cannot seem to be about both outages.
-        return f"{_local_outage_clause(run, local)}{local_when}, and {clause}{late}"
-    if not when:  # A single phrase at the end is about both outages.
-        local_when = ""
-    if when != local_when:
-        clause += when
-    if local.kinds not in ([], kinds):
-        return f"{clause}, and {_local_outage_clause(run, local)}{local_when}"
-    return f"{clause}, and {_victims_of(recording, local)} for {outage_text(run, local.outage)}{local_when}"
+    return f"{kind}{downtime_subject(run.recording)} was down for {_length_of_longest_outage(run)}"
+
+
+def _two_outages_clause(run: StoredRun, longest: OutageEstimate, local: ListedOutage) -> str:
+    """Return both outages. A single phrase of time at the end is about both."""
+    recording = run.recording
+    clause, local_clause = _longest_outage_clause(run), _local_outage_clause(run, local)
+    local_when = _which_fault_phrase(run, local.outage)
+    if late := _after_fault_phrase(recording, longest):  # In this order, the phrase cannot seem to be about both.
+        return f"{local_clause}{local_when}, and {clause}{late}"
+
+    if local.kinds in ([], kinds_down_longest(recording)):
+        local_clause = f"{_victims_of(recording, local)} for {outage_text(run, local.outage)}"
+    when = _which_fault_phrase(run, longest)
+    if when in ("", local_when):
+        return f"{clause}, and {local_clause}{when}"
+    return f"{clause}{when}, and {local_clause}{local_when}"
 
 
 def _outage_of_worst_region(run: StoredRun) -> ListedOutage | None:

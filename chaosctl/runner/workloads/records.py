@@ -122,7 +122,7 @@ class RecordsOptions(WorkloadOptions, frozen=True):
     update_refuses_deleted: bool = False
     """Whether `update` has `missing`, and so promises not to bring a deleted record back."""
     races_deletes: bool = False
-    """Whether updates race with deletes, and follow them. They do with that promise, unless the service is only `eventual`."""
+    """Whether updates race with deletes or follow them. They do with that promise, unless the service is `eventual`."""
     versioned: tuple[str, ...] = ()
     """The writes that send the `{version}` of a read."""
 

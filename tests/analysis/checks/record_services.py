@@ -64,9 +64,7 @@ class Service:
         if f == "create":
             key = self._new_id()
             self.first_values[key] = request["value"]
-        elif f == "update" and key not in self.values and existed_at_arrival and self.bug == "checks too early":
-            self.revived.add(self.first_values[key])
-        elif f == "update" and key in self.deleted and key not in self.values and self.bug == "never checks":
+        elif f == "update" and key not in self.values and self._overlooks_delete(key, existed_at_arrival):
             self.revived.add(self.first_values[key])
         elif key not in self.values and (f, self.on_missing) != ("update", "upsert"):
             is_ignored = f != "read" and self.on_missing == "ignore"
@@ -81,6 +79,9 @@ class Service:
         self.values[key] = request["value"]
         self.applied[request["value"]] = key
         return ok | {"id": key}
+
+    def _overlooks_delete(self, key: int, existed_at_arrival: bool) -> bool:
+        return {"checks too early": existed_at_arrival, "never checks": key in self.deleted}.get(self.bug, False)
 
     def _new_id(self) -> int:
         self.last_id += 1

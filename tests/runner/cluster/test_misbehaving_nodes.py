@@ -142,7 +142,7 @@ def test_a_node_that_hangs_without_any_fault_is_named(run_nodes):
     assert run.outcomes("echo").count("ok") > 5  # n1 kept serving.
     assert problem_counts(run) == {}  # Silence does not violate the protocol.
     assert run.verdict != "pass"
-    assert 'n2 remained unavailable for "echo" requests, although' in run.finished.verdict.checks["progress"].why
+    assert 'n2 kept failing "echo" requests, although' in run.finished.verdict.checks["progress"].why
 
 
 @pytest.mark.conformance

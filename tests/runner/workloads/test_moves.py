@@ -103,7 +103,7 @@ def test_a_probe_writes_even_if_the_load_has_stopped_drawing_writes(simulate):
     only_reads_and_cas = "workload.options={ keys = 1, reads = 0.5, cas = 0.5 }"
     run = simulate(KEEPER, overrides=[only_reads_and_cas, SHORT_PAUSE, "system.options.writes_until=1"])
     assert run.finished.verdict.checks["progress"].result == "fail"
-    assert 'unavailable for "write"' in run.why
+    assert 'kept failing "write"' in run.why
 
 
 @pytest.mark.thorough

@@ -272,7 +272,7 @@ def _symptom_text(recording: Recording, outage: NotRecovered, worst: Unavailable
                 operation = f"{' and '.join(kinds)} requests"
             if worst.key:
                 operation += f" of {_object_name(recording, worst.key)}"
-            return f"{nodes} remained unavailable for {operation}"
+            return f"{nodes} kept failing {operation}"
         case "refuses":
             return f"{nodes} rejected every {worst.kind}"
         case "exits":

@@ -74,7 +74,7 @@ class Probes:
         did_restart_help = not await self._unserved_after(recovery.work_timeout_ns)
         await self.let_backlog_drain()
         failure = unserved[0]
-        what = f"{failure.node} remained unavailable for {failure.kind}: {failure.error}."
+        what = f"{failure.node} kept failing {failure.kind}: {failure.error}."
         is_proven = failure.is_required and not is_hasty
         outage = Outage(
             what=what, did_restart_help=did_restart_help, is_proven=is_proven, has_failed_request=has_failed_request

@@ -18,7 +18,7 @@ GAVE_UP = (
 
 def test_an_outage_names_every_kind_of_operation_that_stayed_down():
     both = GAVE_UP.replace("}]", '},{"node":"n1","kind":"write","error":"net-timeout","is_required":true}]')
-    assert 'for "read" and "write"' in RecordingBuilder(both).call("read", 0, 5).check("progress").why
+    assert '"read" and "write"' in RecordingBuilder(both).call("read", 0, 5).check("progress").why
 
 
 @pytest.mark.parametrize(
