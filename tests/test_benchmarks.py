@@ -43,8 +43,7 @@ SCRIPTS_THAT_START_PROGRAMS = ("commands", "etcd", "crash_points", "http_load", 
 """Most of the others only call the package, which mypy checks. The tests of applications run those with trials."""
 
 
-@pytest.mark.rows(ci={"script": ["etcd"]})
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.processes
 @pytest.mark.parametrize("script", SCRIPTS_THAT_START_PROGRAMS)
 def test_tiny_run_prints_rows_and_leaves_the_page_alone(script):

@@ -466,7 +466,7 @@ def test_unreadable_file_does_not_hide_other_verdicts(tmp_path):
     assert str(result.exception).startswith(f"{bad}:1:1: not EDN")
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_memory_does_not_grow_with_the_number_of_files(tmp_path):
     writes = [f"{value % 5} write {value}" for value in range(400)]
     history = json_history(*writes, f"0 read null = {len(writes) - 1}")

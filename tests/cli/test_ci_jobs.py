@@ -150,7 +150,7 @@ def test_the_page_has_valid_jobs_and_every_input():
     assert [name for name in ACTION["inputs"] if f"\n| `{name}` |" not in PAGE.read_text("utf-8")] == []
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_gitlab_job_finds_its_junit_file():
     write_experiments(Path("chaos"))
     job = yaml_blocks(PAGE)[1]["chaos"]

@@ -70,6 +70,7 @@ def printed_example(pattern, when):
     return re.sub("when = .+", when, example)
 
 
+@pytest.mark.conformance
 @pytest.mark.parametrize("pattern", POINTS_OF_NO_RETURN)
 def test_outcome_turns_where_the_textbook_says(pattern):
     lost, kept = ("8 is chosen", "7 is chosen") if pattern == "paxos" else ("not transferred", "transferred")
@@ -117,7 +118,7 @@ def test_recovery_is_that_of_the_textbook(pattern, actor, action, recovery):
     assert re.search(recovery, step_after(pattern, actor, action).text)
 
 
-@pytest.mark.rows(ci={"pattern": ["paxos"]})
+@pytest.mark.conformance
 @pytest.mark.parametrize("pattern", ["outbox", "paxos", "two-phase-commit", "tcc", "saga", "transactional-message"])
 def test_each_copied_trigger_crashes_one_node_under_the_default_workload(pattern):
     for step in steps_of(pattern):

@@ -92,7 +92,7 @@ class Killed(BaseException):
     """Ends a command at one of its writes."""
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_a_run_that_is_killed_before_any_of_its_writes_can_be_read_and_is_no_pass(monkeypatch):
     write({"e.toml": OUTAGE})
     replace = Path.replace

@@ -220,8 +220,7 @@ def test_the_design_reviews_of_the_pages_have_no_unproven_value():
         assert not re.search("[?≥]", "".join(review.written)), review.page
 
 
-@pytest.mark.rows(ci=slice(1, 2))  # Its neighbours share the command of a table, which makes many runs.
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.parametrize("answer", ANSWERS, ids=lambda answer: answer.command)
 def test_answers_have_the_values_of_their_commands(answer):
     assert list(answer.written) == answer.today(), HOW_TO_UPDATE

@@ -109,7 +109,7 @@ def test_clients_ask_only_the_serving_role_wherever_it_is_placed(repository):
         assert {row.node for row in result.history} == {front}
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_run_works_inside_an_event_loop(repository):
     async def verdict():
         return simulate(repository / "ids.toml", ALWAYS_UNSYNCED, results="results").verdict
@@ -145,7 +145,7 @@ def test_own_fault_metric_and_workload_work_together(repository):
     assert not chaosctl.check(result.history)
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_check_example_sees_an_edit_of_an_imported_file(repository):
     for code, verdict in ((BUGGY_IDS, "fail"), (FIXED_IDS, "pass")):
         write_with_sibling(repository, code.replace('checks=("unique-ids",)', 'checks=("ids_grow.py",)'))
@@ -318,7 +318,7 @@ def test_a_run_folder_cannot_bring_code(repository):
     assert not Path("executed").exists()
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_experiments_in_one_command_keep_their_modules_apart(repository):
     write_with_sibling(repository, BUGGY_IDS)
     write_with_sibling(shutil.copytree(repository, Path("fixed")), FIXED_IDS)

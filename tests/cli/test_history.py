@@ -149,8 +149,7 @@ def test_many_runs_fit_on_one_screen_which_keeps_the_one_failure_and_the_commit_
     assert len(set(re.findall(r" 0000\d{3} ", stdout_of("report --history good --all")))) == 99
 
 
-@pytest.mark.rows(ci=1)
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.parametrize("deleted", ["good", "other"])
 def test_deleting_a_run_of_the_last_command_breaks_no_report(deleted):
     run_on(0)

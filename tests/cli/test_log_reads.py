@@ -59,7 +59,7 @@ def assert_read_once(reads, command, folder):
     assert reads <= row_counts(*LOG_FILES, folder=folder), command
 
 
-@pytest.mark.rows(ci=1)
+@pytest.mark.conformance
 @pytest.mark.parametrize("pattern", ["raft", "two-phase-commit"])
 def test_a_run_reads_no_messages_and_a_check_reads_them_once_for_the_same_results(reads, pattern):
     write({"crash.toml": EXPERIMENT.format(pattern=pattern)})

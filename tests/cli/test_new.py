@@ -87,8 +87,7 @@ def test_a_misspelt_example_gets_a_suggestion(run_new):
     assert 'Did you mean "service"' in str(run_new("servise").exception)
 
 
-@pytest.mark.thorough
-@pytest.mark.rows(ci=slice(0, None, 2))
+@pytest.mark.conformance
 @pytest.mark.parametrize(("source", "code"), [("self.node_id", 1), ("self.nodes[-1]", 0)], ids=["bug", "fix"])
 def test_the_pattern_fails_until_it_is_fixed_as_its_comment_says(source, code, run_new, tmp_path):
     run_new("pattern")

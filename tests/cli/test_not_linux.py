@@ -41,8 +41,7 @@ def test_all_that_simulates_works(chaosctl):
         assert (result.returncode, result.stderr) == (0, ""), command
 
 
-@pytest.mark.rows(ci=1)
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.processes
 @pytest.mark.parametrize("experiment", ["raft-election/leader-crash", str(SERVICE)], ids=["pattern", "service"])
 def test_real_processes_are_refused_in_one_sentence(chaosctl, experiment):

@@ -98,5 +98,6 @@ def test_invalid_file_is_a_collection_error(run_pytest, keys, message):
     assert message in result.stdout
 
 
+@pytest.mark.conformance
 def test_without_the_option_nothing_is_collected(run_pytest):
     assert "no tests ran" in run_pytest({"passes.toml": PASSING_EXPERIMENT}, ".").stdout

@@ -73,7 +73,7 @@ def history_in(experiment):
     return Path(experiment, "latest/history.jsonl").read_bytes()
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.parametrize("commands", [["chaos"], ["chaos/a.toml chaos/c.toml", "chaos/b.toml"]])
 def test_a_download_stays_red_whatever_the_times_of_its_files(commands, go_to_laptop):
     for files in commands:
@@ -98,7 +98,7 @@ def test_a_report_keeps_the_caret_of_an_input_error_below_its_place():
     assert source.index('"rafft"') == carets.index("^")
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.processes
 def test_a_download_stays_red_if_a_program_did_not_start(go_to_laptop):
     write({"dead.toml": 'duration = "1s"\nsystem = { command = ["false"], nodes = 1 }\nworkload.kind = "echo"'})
@@ -139,7 +139,7 @@ def test_own_code_is_found_in_the_new_checkout_but_not_trusted(go_to_laptop, mon
     run_chaosctl("shrink ../download/ids --limit 2")
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.processes
 def test_a_real_program_is_repeated_until_it_fails(go_to_laptop):
     counter = (EXAMPLES / "unique-ids/counter.py").read_text()

@@ -82,7 +82,7 @@ def test_expected_failure_exits_0(program):
     assert len(result.stdout.splitlines()) == 1
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_invalid_file_exits_2_before_anything_starts(program):
     file = program.write(echo_experiment("correct").replace('kind = "echo"', 'kind = "ecko"'))
     result = program.run("run", file)
@@ -108,7 +108,7 @@ def test_missing_program_exits_3(program):
     assert "no such program: ./no-such-node" in result.stderr
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_non_executable_program_is_an_input_error(program):
     (program.folder / "node.sh").write_text("#!/bin/sh\n")
     result = program.run("run", program.write(echo_experiment("correct", command=["./node.sh"])))
@@ -200,7 +200,7 @@ def test_a_script_without_an_interpreter_names_the_one_to_use(program):
     assert "Put python3 before it" in result.stderr
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_a_misspelt_script_gets_the_nearest_file(program):
     (program.folder / "node.py").write_text("pass")
     result = program.run("run", program.write(echo_experiment("correct", command=["python3", "nod.py"])))

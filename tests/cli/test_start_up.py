@@ -30,6 +30,7 @@ def modules_of(*arguments: str) -> set[str]:
     return set(subprocess.run(command, capture_output=True, text=True, check=True).stderr.split())
 
 
+@pytest.mark.conformance
 def test_a_simulation_that_passes_imports_nothing_for_processes_failures_or_other_patterns() -> None:
     Path("tiny.toml").write_text('duration = "1s"\nseed = 1\nsystem.pattern = "single"', encoding="utf-8")
     modules = modules_of("run", "--simulate", "tiny.toml")

@@ -222,7 +222,7 @@ def test_without_disables_an_operation(workload, operation):
     assert sent_operations() - sent_operations("--without", operation) >= {operation}
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.processes
 def test_broadcast_without_retries_fails_and_is_recorded(tmp_path):
     words = "-w broadcast --node-count 3 --time-limit 2 --rate 100 --nemesis partition --seed 1 --json"

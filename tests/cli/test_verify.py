@@ -120,8 +120,7 @@ def test_report_draws_every_step_and_no_lost_message():
     assert re.search("(?s)timer.*begin.*fsync.*finish.*fsync.*crash.*restart", report)
 
 
-@pytest.mark.thorough
-@pytest.mark.rows(ci=1)
+@pytest.mark.conformance
 @pytest.mark.parametrize(
     ("claim", "exit_code"),
     [("", ExitCode.REGRESSED), ('tolerates=("loss",)', ExitCode.UNKNOWN)],

@@ -68,7 +68,7 @@ def test_commands_of_the_readme_need_no_checkout(chaosctl, environment):
 
 
 @pytest.mark.parametrize("is_active", [True, False])
-@pytest.mark.rows(ci=1)
+@pytest.mark.conformance
 def test_the_application_gets_the_python_that_has_the_drivers(is_active, chaosctl, environment, monkeypatch):
     if is_active:
         monkeypatch.setenv("PATH", str(environment / "bin"), prepend=os.pathsep)

@@ -37,7 +37,7 @@ def test_every_experiment_is_the_same_after_dump_and_load(experiments):
         assert load(dump(experiment), catalogue()) == experiment, name
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_every_pattern_and_system_has_an_experiment(experiments):
     systems = [experiment.system for experiment in experiments.values()]
     assert {system.pattern for system in systems if isinstance(system, PatternSystem)} == set(catalogue().patterns)

@@ -57,6 +57,7 @@ def actions(monkeypatch):
     return log
 
 
+@pytest.mark.rows(ci=slice(0, None, 3))
 @pytest.mark.parametrize("pattern", PATTERNS)
 @pytest.mark.parametrize(
     "sample", [pytest.param(4, marks=pytest.mark.thorough), pytest.param(None, marks=pytest.mark.conformance)]
@@ -118,9 +119,8 @@ def test_fault_splits_a_broadcast(simulate, setting, kind, when, commits):
 
 
 @pytest.mark.processes
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.parametrize(("kind", "case"), [("crash", 3), ("pause", 1), ("pause", 2)])
-@pytest.mark.rows(ci=1)
 def test_fault_splits_a_broadcast_on_processes(on_processes, kind, case):
     when, commits = COMMITS_BEFORE_FAULT[case]
     fault = {"kind": kind, "when": when, "duration": "300ms"}

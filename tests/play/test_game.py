@@ -62,8 +62,7 @@ def random_command(chance, engine):
     )
 
 
-@pytest.mark.rows(ci=1)
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.parametrize("pattern", PATTERNS)
 def test_each_pattern_survives_random_moves_and_its_file_gives_the_same_history(pattern):
     chance = random.Random(pattern)
@@ -318,7 +317,7 @@ def test_the_card_names_a_loss_that_shows_only_when_the_faults_heal():
         assert f"{lost} acknowledged write" in engine.forecast.answer
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_a_threshold_counts_as_soon_as_the_moves_can_measure_it():
     Path("mine.toml").write_text("""
         system = { pattern = "raft", nodes = 3 }

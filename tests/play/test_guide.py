@@ -26,7 +26,7 @@ CLAIMS = [
 ]
 
 
-@pytest.mark.rows(ci=1)
+@pytest.mark.conformance
 @pytest.mark.parametrize(("arguments", "moves", "verdict", "serving"), CLAIMS)
 def test_moves_give_the_verdict_and_leave_these_nodes_serving(arguments, moves, verdict, serving):
     with simulating(*arguments.split()) as engine:

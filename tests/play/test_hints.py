@@ -27,8 +27,7 @@ def test_each_challenge_has_a_hint_here_that_needs_only_the_moves_on_show():
             )
 
 
-@pytest.mark.rows(ci=1)
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.parametrize("start_ms", [2000, 4337])
 @pytest.mark.parametrize("pattern", HINTS)
 def test_the_challenge_the_card_and_the_verdict_agree(pattern, start_ms):

@@ -33,8 +33,7 @@ def is_red(card):
     return any(line.is_anomaly for line in card.lines)
 
 
-@pytest.mark.rows(ci=1)
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.parametrize(
     ("pattern", "fault"),
     [("split-brain", PlayerCommand("split", ["n1", "n2"])), ("eventual", PlayerCommand("isolate", ["n1"]))],
@@ -46,8 +45,7 @@ def test_the_card_turns_red_while_the_fault_lasts(pattern, fault):
     assert is_red(cards[-1])
 
 
-@pytest.mark.rows(ci={"pattern": ["outbox"]})
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.parametrize("action", ["crash", "isolate"])
 @pytest.mark.parametrize("pattern", sorted(HINTS.keys() - {"split-brain", "eventual"}))
 def test_the_card_of_a_game_that_passes_is_never_red(pattern, action):

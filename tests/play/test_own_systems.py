@@ -26,7 +26,7 @@ def shown_moves(browser):
     return {button.get_attribute("data-move") for button in buttons if button.is_displayed()}
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_a_game_with_the_users_pattern_saves_the_verdict_of_its_banner(browser):
     shutil.copy(EXAMPLES / "chain" / "chain.py", "chain.py")
     with playing("chain.py") as player:

@@ -39,7 +39,7 @@ def test_a_solved_challenge_can_be_read_on_a_phone(browser):
         assert_legible(browser, [(390, "dark"), (1280, "light")])
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_the_button_that_steps_back_stays_under_the_finger_at_the_end_of_the_page(browser):
     script = """
         scrollTo(0, document.body.scrollHeight);

@@ -64,7 +64,7 @@ def draw_picture(random, names):
     return sides, cuts, flights
 
 
-@pytest.mark.rows(ci=1)
+@pytest.mark.conformance
 @pytest.mark.parametrize("width", [390, 640, 1280])
 def test_sides_stand_apart_and_nothing_covers_a_node(width, browser):
     with screen(browser, width), playing("raft", "--set", "system.nodes=7") as player:
@@ -127,6 +127,7 @@ def tab_to(browser, selector):
     return wait_for(press_and_look)[0]
 
 
+@pytest.mark.conformance
 def test_keys_choose_a_node_and_open_a_message_which_keeps_the_focus_when_it_arrives(browser):
     with playing("paxos") as player:
         page = Page(browser, player)

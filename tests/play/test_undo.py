@@ -121,8 +121,7 @@ def test_a_step_back_reaches_the_last_event_however_long_ago_it_is():
         assert engine.now_ns in {row.time for rows in engine.rows for row in rows}
 
 
-@pytest.mark.rows(ci={"pattern": ["outbox"]})
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.parametrize("pattern", HINTS)
 def test_the_design_that_is_shown_is_saved(pattern):
     remedy, verdict = next(iter(HINTS[pattern].remedies.items()))

@@ -98,15 +98,14 @@ def test_paxos_is_down_without_a_majority(simulated):
     assert 1.95 < number(run, "downtime") < 2.5
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_message_table_serves_while_its_broker_is_down(simulated):
     run = simulated(bare_file("outbox", at_one_second("restart", "broker"), system="roles.broker = 1"))
     assert number(run, "availability") == 1
     assert number(run, "convergence-time") > 1.9
 
 
-@pytest.mark.thorough
-@pytest.mark.rows(ci=1)
+@pytest.mark.conformance
 @pytest.mark.parametrize(
     ("pattern", "nodes", "fault", "reason"),
     [

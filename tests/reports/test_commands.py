@@ -25,8 +25,7 @@ def assert_suggestion_keeps_the_folder(command):
     assert {path.parts[0] for path in new_verdicts} == {"my runs"}
 
 
-@pytest.mark.thorough
-@pytest.mark.rows(ci=1)
+@pytest.mark.conformance
 @pytest.mark.parametrize(
     "command",
     [

@@ -23,7 +23,7 @@ def experiment(system, *faults, duration="2s"):
     return f"{settings}\nsystem = {{ {system} }}\nfaults = [{tables}]"
 
 
-@pytest.mark.rows(ci=slice(0, None, 2))
+@pytest.mark.conformance
 @pytest.mark.parametrize(
     ("fault", "has_failed"),
     [
@@ -97,7 +97,7 @@ def test_a_role_that_stops_every_node_is_pointed_out_and_the_advice_stops_one(si
 
 
 @pytest.mark.parametrize(("wipe_s", "causes"), [(2.5, ["partition", "crash"]), (0.001, ["partition"])])
-@pytest.mark.rows(ci=1)
+@pytest.mark.conformance
 def test_a_wipe_that_erased_writes_is_a_cause_even_if_others_are_lost_without_it(proven, wipe_s, causes):
     run = proven(f"""
         seed = 1

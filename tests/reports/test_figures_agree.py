@@ -198,6 +198,7 @@ def test_a_range_that_a_rare_kind_of_request_widens_names_that_kind(simulated):
     assert all(f'"{downtime.bound_f}"' in text for text in texts_of(run).values())
 
 
+@pytest.mark.conformance
 def test_lost_writes_that_are_not_proven_have_their_stored_bounds(simulated):
     run = simulated("""
         seed = 12

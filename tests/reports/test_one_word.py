@@ -22,8 +22,6 @@ SYNONYMS = [
     (r"leader \(term \d+\)", r"(epoch|ballot|lease, token) [\d.n]+"),
 ]
 
-IN_CI = ("primary-backup/automatic-crash", "two-phase-commit/log-after-send")
-
 
 def has_word(text, word):
     """Return whether the word stands alone, and is not only part of a name such as primary-backup, or of a point."""
@@ -34,8 +32,7 @@ def mixed_words(text):
     return [words for words in SYNONYMS if all(has_word(text, word) for word in words)]
 
 
-@pytest.mark.thorough
-@pytest.mark.rows(ci={"name": IN_CI})
+@pytest.mark.conformance
 @pytest.mark.parametrize("name", BUILT_IN)
 def test_reports_of_a_built_in_experiment_use_one_word_for_one_thing(shipped):
     text = f"{shipped.experiment.description}\n{report_of(shipped, '--all')}"

@@ -113,6 +113,7 @@ def test_a_sweep_shows_a_loss_of_all_data_as_a_run_does(run_and_sweep):
     assert ALL_DATA_TEXT in sweep["answer"].lower()
 
 
+@pytest.mark.conformance
 def test_a_promotion_is_told_with_its_crash_even_if_a_sweep_has_recorded_the_run(run_and_sweep):
     run, sweep = run_and_sweep(PROMOTION)
     screen = screen_of(run)
@@ -146,6 +147,7 @@ def test_a_split_brain_is_told_first_even_if_the_failover_has_lost_more_writes(s
     assert outage_text(run, local.outage) in screen.answer
 
 
+@pytest.mark.conformance
 @pytest.mark.parametrize(("nodes", "quorum", "is_explained"), [(3, 1, True), (2, 1, True), (3, 2, False)])
 def test_quorums_that_need_not_overlap_explain_the_reads_that_missed_a_write(simulated, nodes, quorum, is_explained):
     run = simulated(f"""
@@ -158,6 +160,7 @@ def test_quorums_that_need_not_overlap_explain_the_reads_that_missed_a_write(sim
     assert (f"r + w = {2 * quorum}" in dict(screen_of(run).notes).get("Why", "")) == is_explained
 
 
+@pytest.mark.conformance
 @pytest.mark.parametrize(("target", "pre_vote"), [("follower", "false"), ("leader", "true")])
 def test_an_outage_is_dated_after_the_heal_only_if_it_began_then(simulated, target, pre_vote):
     """Without pre-vote, a follower returns with a higher term, which deposes the leader."""

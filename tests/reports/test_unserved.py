@@ -62,8 +62,7 @@ def main_reason(run) -> str:
     return failed_requests_table(run)[1][-1]
 
 
-@pytest.mark.rows(ci=2)
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.parametrize("pattern", [name for name in PATTERNS if name != "failure-detector"])  # It has no clients.
 def test_every_error_of_a_pattern_names_its_timer_or_a_state(simulate, pattern):
     finished = simulate(TROUBLED, overrides=[f"system.pattern={pattern}"]).finished

@@ -77,6 +77,7 @@ def test_a_killed_run_stays_readable(program):
     assert "NO VERDICT" in report.stdout.splitlines()[0]
 
 
+@pytest.mark.conformance
 def test_an_interrupt_skips_the_remaining_experiments(program):
     first = program.write(echo_experiment("first", duration="10m", more=PAUSE_FAULT), "first.toml")
     second = program.write(echo_experiment("second"), "second.toml")

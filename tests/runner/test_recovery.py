@@ -41,8 +41,7 @@ def run_with(on_processes, tmp_path):
     return run
 
 
-@pytest.mark.thorough
-@pytest.mark.rows(ci=1)
+@pytest.mark.conformance
 @pytest.mark.parametrize("behaviour", ["leader-serves", "slow"])
 def test_a_slow_starter_and_a_demoted_leader_pass(run_with, behaviour):
     run = run_with(behaviour)

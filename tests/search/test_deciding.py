@@ -35,6 +35,7 @@ def decide_arguments(file):
     return shlex.split(decide[0]) if decide else None
 
 
+@pytest.mark.conformance
 @pytest.mark.parametrize(
     ("file", "changed_keys", "exit_code"),
     [

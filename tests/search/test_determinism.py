@@ -19,7 +19,7 @@ from tests.conftest import EXPERIMENTS, text_of
 pytestmark = pytest.mark.thorough  # Each starts a process.
 
 
-@pytest.mark.rows(ci=1)
+@pytest.mark.conformance
 @pytest.mark.parametrize(
     ("leak", "words"),
     [

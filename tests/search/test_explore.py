@@ -144,7 +144,7 @@ def test_only_operator_commands_are_kept():
 
 
 @pytest.mark.processes
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_a_node_on_processes_gets_faults_although_its_file_has_none():
     document = explore(f"{ECHO} --seeds 1 --set faults=[] --set expect.thresholds=[] --set duration=2s")
     assert (document["runs"], document["failed"]) == ({"random faults": 1}, 0)
@@ -257,8 +257,7 @@ def test_a_pass_says_that_no_manual_failover_was_tried(workers):
     assert any("promote" in each for each in explore("pair.toml --seeds 1")["untried"])
 
 
-@pytest.mark.rows(ci=1)
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.parametrize("broken", list(TWO_PHASE_COMMIT.broken))
 def test_it_goes_on_until_it_finds_the_expected_failure(broken):
     expect = f'expect={{verdict="fail", violates=["{TWO_PHASE_COMMIT.broken[broken].violates}"]}}'
@@ -331,10 +330,9 @@ def test_a_drawn_partition_need_not_meet_a_request_of_the_minority(is_drawn, ver
     assert "no-minority-progress" not in result.passed_checks
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.processes
 @pytest.mark.parametrize(("broken", "verdict"), [({}, "pass"), ({"system.broken": "ack-before-fsync"}, "fail")])
-@pytest.mark.rows(ci={"verdict": ["fail"]})
 def test_the_python_function_searches_a_pattern_as_the_command_does(broken, verdict):
     result = api.explore("single/crash", seeds=3, limit=1, first_seed=1, workers=1, overrides=broken)
     assert (result.verdict, bool(result), bool(result.failures)) == (verdict, verdict == "pass", verdict == "fail")

@@ -111,9 +111,8 @@ def test_the_time_that_a_sweep_advises_gives_it_a_verdict():
     assert chaosctl(f"sweep e.toml --seeds 1 {' '.join(options)}").exit_code == 0
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.parametrize("stated", ['settle="10ms"', 'swarm={ settle = ["10ms"] }'])
-@pytest.mark.rows(ci=1)
 def test_explore_keeps_the_stated_times_although_they_are_too_short(stated):
     File(SLOW_GOSSIP, grace="10ms").write()
     text = dump(load_file(Path("e.toml"), catalogue(), [stated]))

@@ -89,7 +89,7 @@ def test_drawn_experiment_round_trips():
         assert load(dump(drawn), catalogue()) == drawn, (name, seed)
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.parametrize("start", ['at = "1s"', 'after = "pause"'])
 def test_every_variation_of_a_rolling_restart_can_be_loaded(start):
     pause = '{ name = "pause", kind = "pause", target = "n1", at = "500ms", duration = "500ms" }'
@@ -249,7 +249,7 @@ def test_unsupported_key_is_refused(line, message):
     assert line in str(refused.value)
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_faults_active_from_the_start_stay():
     for seed in range(20):
         assert draw_plan(load(MANY_FAULTS, catalogue()), seed).experiment.faults[0].name == "lossy"

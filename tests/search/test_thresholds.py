@@ -52,8 +52,7 @@ def json_of(line):
 # sweep.
 
 
-@pytest.mark.thorough
-@pytest.mark.rows(ci=1)
+@pytest.mark.conformance
 @pytest.mark.parametrize(("sign", "worst_of"), [(">=", min), ("<=", max)])
 def test_a_sweep_shows_the_worst_seed_of_a_threshold_whether_it_passes_or_fails(sign, worst_of):
     write(OUTAGE)
@@ -159,7 +158,7 @@ def test_a_loss_that_the_file_accepts_does_not_fail_explore():
 # report.
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_report_shows_a_sweep_until_a_run_comes_after_it_and_hides_no_failure():
     write(OUTAGE, "downtime < 1s")
     failure = "run --simulate e.toml --seed 1 --set 'expect.thresholds=[\"downtime < 1ms\"]'"

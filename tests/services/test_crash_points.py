@@ -125,7 +125,7 @@ def test_a_point_that_cannot_work_is_refused(overrides, error):
 
 @needs_filter
 @pytest.mark.processes
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.parametrize("wait_for_recovery", [True, False])
 def test_a_crash_at_the_point_loses_writes_only_if_the_order_is_wrong(wait_for_recovery):
     overrides = settings(
@@ -140,7 +140,7 @@ def test_a_crash_at_the_point_loses_writes_only_if_the_order_is_wrong(wait_for_r
 
 @needs_filter
 @pytest.mark.processes
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_a_point_that_never_comes_is_no_pass():
     overrides = [*settings(crash("unlink log:pre")), "recovery_timeout=500ms"]
     exit_code, screen = chaosctl("run", EXAMPLES / "snapshot/log-first.toml", *overrides)

@@ -100,7 +100,7 @@ def test_a_failure_ends_the_series_and_its_saved_steps_fail_again(monkeypatch):
     assert chaosctl(command).exit_code == 1
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.processes
 def test_no_step_begins_after_the_time_limit_and_the_report_says_so(monkeypatch, tmp_path):
     monkeypatch.setattr(explore_stages, "draw_steps", lambda *_, **__: steps(Pause, Pause))
@@ -240,7 +240,7 @@ def test_an_unknown_run_is_repeated_once_before_it_decides(run_for, passes_befor
     assert len(runs.plans) == (passes_before + 2 if exit_code == 1 else 5)
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.processes
 def test_runs_fill_the_time_and_only_the_first_and_the_newest_pass_stay(run_for):
     result, runs = run_for("--time 10m --json")

@@ -53,7 +53,7 @@ def syntax_nodes(wanted_text):
                 yield f"{name}:{node.lineno}", node
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_no_file_is_opened_in_the_encoding_of_the_locale():
     places = [place for place, node in syntax_nodes(r"(read_text|write_text|open)\(") if uses_the_locale(node)]
     assert places == [], 'add encoding="utf-8"'

@@ -12,7 +12,7 @@ from tests.waiting import wait_until
 SHORT_LIVED_CHILDREN = "for round in $(seq 300); do (sleep 0 & sleep 0 & wait) & sleep 0; wait; done"
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_reading_a_tree_tolerates_exiting_processes():
     """Processes vanish from /proc between any two reads, which must never raise."""
     with subprocess.Popen(["sh", "-c", SHORT_LIVED_CHILDREN]) as shell:

@@ -29,8 +29,7 @@ LONG_TIMEOUTS = {
 }
 
 
-@pytest.mark.thorough
-@pytest.mark.rows(ci=slice(0, None, 2))
+@pytest.mark.conformance
 @pytest.mark.parametrize("pattern", LONG_TIMEOUTS)
 def test_long_timeouts_extend_the_time_to_recover(pattern, simulate):
     options = f"options = {{ {LONG_TIMEOUTS[pattern]} }}"

@@ -89,8 +89,7 @@ def test_a_delay_censors_nothing():
     assert during_faults([*HEALTHY, Request(1000, 400)], [delay(1000, 1300, 100)]).value == 1
 
 
-@pytest.mark.thorough
-@pytest.mark.rows(ci={"latency_ms": [30]})
+@pytest.mark.conformance
 @pytest.mark.parametrize("latency_ms", [30, 1, 10, 60])
 @pytest.mark.parametrize(("target", "availability"), [("n3", 2 / 3), ("all", 0)])
 @pytest.mark.parametrize("load", ["rate = 50", "clients = 3"])
@@ -100,8 +99,7 @@ def test_a_slow_network_does_not_hide_a_pause(simulate, latency_ms, target, avai
     assert (run.metric("availability"), run.verdict) == (1, "fail")
 
 
-@pytest.mark.rows(ci=1)
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.parametrize("load", ["rate = 20", "clients = 3"])
 def test_the_advice_on_a_short_fault_gives_a_verdict(simulate, load):
     short = simulate(paused_register("n3", 150, load=load))

@@ -84,7 +84,7 @@ def test_the_first_election_is_no_outage(simulate):
     assert run.metric("availability") == 1
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_operations_that_move_during_the_first_election_add_no_latency(simulate):
     """A write needs one round trip of 80 ms. One that n1 refuses at the start crosses the ocean twice more."""
     run = simulate("""

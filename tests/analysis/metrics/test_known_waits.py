@@ -92,7 +92,7 @@ def stop_leader(run: RunBuilder, failover: Failover, leader: str, random: Random
         run.fault(second_ms, REPAIR_MS, "pause", targets=[leader], is_cut_short=True)
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.parametrize(("name", "field"), [("failover-time", "failover_ms"), ("detection-time", "detect_ms")])
 @given(random=RANDOMS)
 def test_each_failover_is_timed_from_the_fault_that_stopped_the_leader(name, field, random):

@@ -86,8 +86,7 @@ def test_a_message_is_reordered_if_its_consumer_got_a_later_one_first(processed,
     assert run.value("reordered-messages") == share
 
 
-@pytest.mark.thorough
-@pytest.mark.rows(ci=slice(0, None, 3))
+@pytest.mark.conformance
 @pytest.mark.parametrize("pattern", ["outbox", "transactional-message"])
 @pytest.mark.parametrize(("workload", "options"), [("bank", ""), ("order", "items = 4, units = 60, customers = 12")])
 def test_reordered_messages_can_be_recounted_from_the_commits(simulate, pattern, workload, options):

@@ -18,7 +18,7 @@ faults = [{ kind = "delay", target = "n1", amount = "20ms", at = "1s" }]
 """
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_lock_conflicts_are_steady_and_count_from_the_start(simulate):
     run = simulate(CONTENTION)
     demand = demand_of(run.finished.recording)

@@ -133,7 +133,7 @@ def test_a_write_that_may_still_arrive_is_not_called_lost_and_the_advice_decides
 # Only the file can accept a loss.
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.parametrize(("system", "faults"), [(ASYNCHRONOUS, FAILOVER), (EVENTUAL, ISOLATION)])
 def test_a_known_trade_off_fails_and_the_screen_gives_the_threshold_that_accepts_it(system, faults):
     text = screen(system, faults)
@@ -145,7 +145,7 @@ def test_a_known_trade_off_fails_and_the_screen_gives_the_threshold_that_accepts
     assert simulate(system, faults, rest=limit(int(advised) - 1)).verdict != "pass"
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_the_screen_gives_no_threshold_that_would_leave_another_failure():
     system = 'pattern = "primary-backup", options = { failover = "automatic" }'
     is_advised = set()

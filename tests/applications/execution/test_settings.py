@@ -28,7 +28,7 @@ def test_the_setting_that_a_server_rejects_is_named(tmp_path, kind, right, wrong
         run_on_processes(plan_with(tmp_path, kind, right, wrong), tmp_path)
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.processes
 def test_a_rejected_setting_of_a_single_service_is_named(tmp_path):
     require("etcd")

@@ -102,7 +102,7 @@ NESTED_VALUES = st.recursive(
 )
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 @settings(max_examples=150)
 @given(data=st.dictionaries(KEYS, NESTED_VALUES, max_size=4), gap=st.sampled_from([" ", "\t", "  "]))
 def test_values_are_located_in_generated_files(data, gap):

@@ -82,7 +82,7 @@ def test_snapshot_keeps_replies_for_retries():
 # Whole runs.
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_lagging_node_installs_a_snapshot(simulate):
     run = simulate("multi-paxos/away")
     assert run.verdict == "pass"

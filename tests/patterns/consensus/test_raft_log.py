@@ -180,7 +180,7 @@ async def test_read_waits_for_the_no_op_of_a_new_leader():
 # Whole runs.
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_log_survives_a_leader_crash(simulate):
     run = simulate("raft/crash")
     assert run.verdict == "pass"

@@ -97,7 +97,7 @@ def test_resource_can_be_placed_apart():
 # Whole runs.
 
 
-@pytest.mark.rows(ci=slice(0, None, 3))
+@pytest.mark.conformance
 @pytest.mark.parametrize("pattern", ELECTIONS)
 def test_isolated_leader_does_no_damage(pattern, simulate):
     run = simulate("elections/partial-partition", seed=2, overrides=[f"system.pattern='{pattern}'"])

@@ -14,7 +14,7 @@ def abort_rates_by_cause(run, phase="all"):
     return {row.type: row.value for row in rows if row.value}
 
 
-@pytest.mark.rows(ci=1)
+@pytest.mark.conformance
 @pytest.mark.parametrize(
     ("experiment", "cause", "overrides"),
     [

@@ -48,7 +48,7 @@ def test_a_first_commit_after_a_heuristic_abort_is_no_duplicate(simulate):
     assert run.metric("deduplicated-messages") == 0
 
 
-@pytest.mark.rows(ci=slice(0, None, 3))
+@pytest.mark.conformance
 @pytest.mark.parametrize(
     "experiment",
     [

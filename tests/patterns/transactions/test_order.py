@@ -90,7 +90,7 @@ def test_sending_before_the_commit_fails_with_orders_if_a_crash_comes_between(si
     assert "eventual-atomicity" in failure_names(run.finished.verdict)
 
 
-@pytest.mark.rows(ci=slice(0, None, 3))
+@pytest.mark.conformance
 @pytest.mark.parametrize("seed", [1, 2, 3])
 def test_outbox_refusal_compensates_all_earlier_steps(seed, simulate):
     run = simulate("outbox/order-undone", seed=seed, overrides=LOSSY_NETWORK)

@@ -132,8 +132,7 @@ def test_run_saves_its_control_runs_and_an_edit_of_them_is_noticed(tmp_path):
         read_run(folder)
 
 
-@pytest.mark.thorough
-@pytest.mark.rows(ci=1)
+@pytest.mark.conformance
 @pytest.mark.parametrize(("nodes", "named"), [(3, ["n1", "n2"]), (5, ["first", "second", "third"])])
 def test_the_answer_names_each_crash_that_a_missed_limit_needs(proven, nodes, named):
     names = ["first", "second", "third"][: nodes // 2 + 1]

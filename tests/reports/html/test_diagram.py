@@ -267,7 +267,7 @@ def test_hiding_heartbeats_keeps_replication_and_showing_them_keeps_open_folds(o
     assert texts(browser) == without
 
 
-@pytest.mark.rows(ci=1)
+@pytest.mark.conformance
 @pytest.mark.parametrize("theme", ["dark", "light"])
 @pytest.mark.parametrize("width", WIDTHS)
 @pytest.mark.parametrize("name", ["split-brain/no-quorum", "raft/crash"])
@@ -305,7 +305,7 @@ def test_tab_leads_through_a_whole_report_that_has_a_fold_and_back(open_page, si
     assert visited == [*range(count), *reversed(range(count - 1))]
 
 
-@pytest.mark.rows(ci=1)
+@pytest.mark.conformance
 @pytest.mark.parametrize(("name", "leader"), [("split-brain/no-quorum", "n5"), ("raft/disk-loss", "n3")])
 def test_the_last_leader_still_leads_during_the_final_reads(open_page, simulated, name, leader):
     browser = open_page(simulated(name))

@@ -101,7 +101,7 @@ def test_the_lines_of_an_error_stay_apart_in_the_index(browser, all_pages):
     assert "1 | nonsense = 1" in map(str.strip, browser.find_element(By.CLASS_NAME, "entry").text.splitlines())
 
 
-@pytest.mark.rows(ci=1)
+@pytest.mark.conformance
 @pytest.mark.parametrize(("folder", "run_count"), [("results/explored/explore", 2), ("results/verified/verify", 1)])
 def test_a_search_leads_to_each_of_its_runs_and_back(open_search, folder, run_count):
     browser = open_search(folder)

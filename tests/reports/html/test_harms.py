@@ -36,7 +36,7 @@ def with_lost_additions(count, **info):
     return builder
 
 
-@pytest.mark.rows(ci=1)
+@pytest.mark.conformance
 @pytest.mark.parametrize(
     "name",
     [

@@ -78,7 +78,7 @@ def failed_seeds_of_sweep():
 
 @pytest.mark.parametrize("later", ["", "report --html", "run --simulate --html paxos/no-fault"])
 @pytest.mark.parametrize("command", [f"compare failover.toml {MODES}", f"sweep failover.toml {LOSSY}"])
-@pytest.mark.rows(ci={"later": ["report --html"]})
+@pytest.mark.conformance
 def test_each_failed_seed_has_a_command_that_repeats_it(command, later):
     chaosctl(f"{command} {SEEDS} {'' if later else '--html'}")
     if later:
@@ -142,7 +142,7 @@ def test_a_seed_that_failed_on_processes_leads_to_its_recorded_run():
 
 
 @pytest.mark.parametrize("options", ["--seeds 1", "--seeds 2"], ids=["replaced", "moved aside"])
-@pytest.mark.rows(ci=1)
+@pytest.mark.conformance
 def test_a_later_sweep_without_a_page_leaves_no_dead_link(options):
     sweep = f"sweep failover.toml {LOSSY} --set workload.rate=100 --workers 1"
     chaosctl(f"{sweep} --seeds 1 --html")
@@ -151,6 +151,7 @@ def test_a_later_sweep_without_a_page_leaves_no_dead_link(options):
     assert_all_pages_are_linked()
 
 
+@pytest.mark.conformance
 def test_a_page_outside_the_results_has_no_links():
     chaosctl("run --simulate --html failover.toml")
     run = (RESULTS / "failover/latest").resolve()

@@ -213,7 +213,7 @@ def test_without_javascript_the_plot_is_drawn_and_offers_no_zoom(browser, open_p
     assert middle_of(boxes(browser, "#operations .fail use")[0])[0] == start
 
 
-@pytest.mark.rows(ci=1)
+@pytest.mark.conformance
 @pytest.mark.parametrize("experiment", ["split-brain/no-quorum", "raft/crash", "cap/eventual"])
 def test_the_plots_are_legible_on_every_screen(open_page, simulated, experiment):
     browser = open_page(simulated(experiment))

@@ -155,8 +155,7 @@ def test_a_damage_without_a_number_is_bad_input(simulated):
         run_own_check(simulated, '.with_damage(Damage("two", "seat", "sold twice"))')
 
 
-@pytest.mark.thorough
-@pytest.mark.rows(ci=1)
+@pytest.mark.conformance
 @pytest.mark.parametrize(
     "system",
     [
@@ -231,8 +230,7 @@ def test_a_crash_of_the_majority_hits_the_voters(simulated):
     assert cell_of(run, "availability", "during faults") == "0 %"
 
 
-@pytest.mark.thorough
-@pytest.mark.rows(ci=1)
+@pytest.mark.conformance
 @pytest.mark.parametrize("seed", range(1, 9))
 def test_an_isolated_minority_is_not_said_to_lose_only_one_kind_of_operation(simulated, seed):
     """Raft's minority serves neither reads nor writes, although some writes hang on for longer after the heal."""

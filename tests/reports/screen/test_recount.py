@@ -55,6 +55,7 @@ def history(run):
     return History(run.folder, DURATION_S, TIMEOUT_S)
 
 
+@pytest.mark.conformance
 def test_the_table_has_the_availability_and_the_latencies_of_the_history(run, history):
     percent, _ = range_of(cell_of(run, "availability"))
     assert percent == pytest.approx(100 * history.availability(), abs=0.5)

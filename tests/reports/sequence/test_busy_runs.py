@@ -53,6 +53,7 @@ def test_the_states_at_a_few_times_are_those_that_all_events_give(run):
     assert cells_at_few_times(few_times_ns) == expected
 
 
+@pytest.mark.conformance
 def test_the_index_gives_all_events_in_focus(run):
     index = run.recording.events
     assert isinstance(index, EventIndex)

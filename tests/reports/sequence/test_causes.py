@@ -59,7 +59,7 @@ def timeline(run):
     return [(fact.time_ns, fact.text) for fact in facts_of(run)]
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.parametrize("simulate", [True, pytest.param(False, marks=pytest.mark.processes)])
 def test_a_users_pattern_gets_causes_milestones_and_cells(tmp_path, simulate):
     """Many requests overlap. Each message repeats the text of its request, and so shows whose work it is."""

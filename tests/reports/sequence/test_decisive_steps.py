@@ -43,7 +43,7 @@ def test_a_diagram_shows_the_planted_bug(shipped, name):
     assert_has_rows(rows_as_text(shipped), BUGS[name])
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_the_decisive_step_is_drawn_in_a_run_that_is_too_busy_to_read_whole(simulated, monkeypatch):
     monkeypatch.setattr(tracing, "ENTRIES_BEFORE_SKIPPING", 10)
     monkeypatch.setattr(tracing, "ENTRIES_AFTER_FAULT", 10)

@@ -20,8 +20,7 @@ def acted_ns(step):
     return dict.fromkeys(actors_of(step), step.time_ns) | dict(step.joined_ns)
 
 
-@pytest.mark.rows(ci={"name": ["split-brain/no-quorum", "raft/crash"]})
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.parametrize("name", BUILT_IN)
 def test_rows_and_steps_are_in_the_recorded_order(shipped):
     nodes = shipped.recording.info.nodes

@@ -165,8 +165,7 @@ FIGURES = {
 """The rows that each diagram must have, in this order. They follow from the protocol and the fault."""
 
 
-@pytest.mark.rows(ci=2)
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.parametrize("name", FIGURES)
 def test_diagram_has_the_rows_of_the_textbook_figure(shipped, name):
     assert_has_rows(rows_as_text(shipped), FIGURES[name])
@@ -316,8 +315,7 @@ def test_order_completes_after_a_partition_that_is_too_busy_to_read_whole(simula
     assert any(re.match(rf"n. order {order} is (filled|refused)", line) for line in after)
 
 
-@pytest.mark.rows(ci={"name": ["bully/slow-leader"]})
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.parametrize("name", BUILT_IN)
 def test_a_diagram_follows_the_log_and_fits_and_folds_no_cause_of_what_it_draws(shipped):
     diagram = diagram_of(shipped)

@@ -120,7 +120,7 @@ def test_node_that_a_disk_error_ends_is_listed(tmp_path):
     assert exits_ns == {row["time"] for row in Files(folder).events if row["event"] == "exited"} != set()
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_loss_of_the_network_is_listed(tmp_path):
     facts = check_every_line(simulate_into(tmp_path, "raft-election/leader-crash", ["network.loss=0.05"]))
     assert any("[network]" in fact.text for fact in facts)

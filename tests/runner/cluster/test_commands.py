@@ -31,8 +31,7 @@ def command_fault(start, end, timeout=None):
     """
 
 
-@pytest.mark.rows(ci=1)
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.parametrize("signal_number", [None, signal.SIGINT, signal.SIGHUP, signal.SIGKILL])
 def test_the_end_command_runs_until_it_succeeds_however_the_run_ends(program, signal_number):
     marker = program.folder / "disturbed"
@@ -51,8 +50,7 @@ def test_the_end_command_runs_until_it_succeeds_however_the_run_ends(program, si
     assert json.loads(rows.splitlines()[0])["fault"]["start"] == ["touch", str(marker)]
 
 
-@pytest.mark.rows(ci=1)
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.parametrize("signal_number", [signal.SIGKILL, signal.SIGINT])
 def test_a_stopped_run_names_the_end_command_that_never_succeeded(program, signal_number):
     fault = command_fault(["touch", "disturbed"], ["rm", "no such file"])

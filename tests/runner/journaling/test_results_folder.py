@@ -57,6 +57,7 @@ def test_a_read_only_results_folder_is_named_before_anything_starts(program, run
     assert result.stdout == ""
 
 
+@pytest.mark.conformance
 def test_a_file_in_the_place_of_the_results_folder_is_named(program):
     (program.folder / "results").write_text("not a folder")
     result = program.run("run", program.write(echo_experiment("correct")))

@@ -138,7 +138,7 @@ def test_input_and_output_keep_their_order(run):
     run(scenario)
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_a_large_cluster_gets_input_only_after_all_nodes_have_started(run):
     slow_start = "i=0; while [ $i -lt 100000 ]; do i=$((i + 1)); done; echo started; exec cat"
 

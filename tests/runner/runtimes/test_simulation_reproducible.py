@@ -89,7 +89,7 @@ def test_signals_do_not_affect_the_recording(monkeypatch: pytest.MonkeyPatch) ->
     assert digest("multi-paxos/crash", SEED) == without_signals
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_the_hash_seed_does_not_affect_the_recording() -> None:
     expected = [digest(name, SEED) for name in SAMPLE_EXPERIMENTS]
     assert digests_in_subprocess(SAMPLE_EXPERIMENTS, SEED, hash_seed="4294967295") == expected  # Ours is random.

@@ -96,7 +96,7 @@ def test_a_store_that_has_lost_everything_fails():
     assert result.metrics.value("lost-writes") == 2
 
 
-@pytest.mark.rows(ci=slice(0, None, 2))
+@pytest.mark.conformance
 @pytest.mark.parametrize(("read", "write"), [("get", "put"), ("read", "write")])
 def test_the_screen_says_that_a_workload_has_no_declaration(read, write):
     file = write_files("None", disk="keep")

@@ -137,7 +137,7 @@ class Mine(Workload):
 """
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_verify_finds_a_read_before_the_fsync_with_a_workload_of_many_keys(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     Path("mine.py").write_text(MANY_KEYS)

@@ -59,8 +59,7 @@ def test_searches_may_change_the_default_rate():
     assert Reduction(experiment, lambda _: True).smallest.workload.rate == 100
 
 
-@pytest.mark.rows(ci=2)
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.parametrize("pattern", PATTERNS)
 def test_every_pattern_serves_the_default_rate(simulate, pattern):
     run = simulate(f'system.pattern = "{pattern}"\n', seed=1)
@@ -80,8 +79,7 @@ def test_the_default_rate_stays_within_the_capacity_of_a_pattern_and_says_so(sim
     assert any("capacity" in clause for clause in run.finished.recording.info.setup.adaptations)
 
 
-@pytest.mark.rows(ci=1)
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.parametrize(
     ("pattern", "limit", "sign"),
     [

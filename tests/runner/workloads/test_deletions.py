@@ -159,8 +159,7 @@ def test_shares_above_one_are_rejected():
         plan_of('duration = "1s"\nsystem.pattern = "raft"\nworkload.options.deletes = 0.6\n')
 
 
-@pytest.mark.rows(ci=1)
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.parametrize(
     "system",
     [

@@ -27,8 +27,7 @@ CRASH = 'kind = "crash", target = "follower"'
 ONE_TIMEOUT_LOST = 1 - 1 / 3 * 1 / 4  # A third of the clients lose one second of four.
 
 
-@pytest.mark.rows(ci=1)
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.parametrize(
     ("overrides", "expected"),
     [
@@ -69,8 +68,7 @@ def test_clients_of_a_crashed_node_stay_on_its_side(simulate):
     assert run.metric("availability", phase="faults", side="minority") == 0
 
 
-@pytest.mark.thorough
-@pytest.mark.rows(ci=1)
+@pytest.mark.conformance
 @pytest.mark.parametrize("kind", ["crash", "pause"])
 def test_no_write_is_sent_twice_and_clients_return(simulate, kind):
     recording = simulate(RAFT, overrides=[faults(f'kind = "{kind}", target = "n2"')]).finished.recording
@@ -96,8 +94,7 @@ FAR_CLIENTS = [
 ]
 
 
-@pytest.mark.rows(ci=1)
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.parametrize(
     "fault", ['kind = "partition", shape = "one-way"', 'kind = "loss", probability = 1.0', 'kind = "delay"']
 )

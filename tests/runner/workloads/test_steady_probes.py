@@ -114,7 +114,7 @@ def test_a_closed_loop_probes_its_rare_writes(simulate, w, result):
     assert simulate(RARE_WRITES, seed=1, overrides=overrides).finished.verdict.thresholds[0].result == result
 
 
-@pytest.mark.rows(ci=slice(0, None, 3))
+@pytest.mark.conformance
 @pytest.mark.parametrize("reads", [0.5, 0.9999])
 @pytest.mark.parametrize(("read_only_until_s", "verdict"), [(3, "fail"), (0, "pass")])
 def test_read_only_transactions_hide_no_outage_of_writes(simulate, monkeypatch, reads, read_only_until_s, verdict):

@@ -155,6 +155,7 @@ def test_a_sweep_resumes_after_its_scheduler_is_lost(address, tmp_path, monkeypa
     assert 0 < resumed["earlier"] < resumed["seeds"] == 100
 
 
+@pytest.mark.conformance
 def test_scheduler_without_workers_is_bad_input(distributed, monkeypatch):
     monkeypatch.setattr("chaosctl.search.pool.dask.WORKER_TIMEOUT_S", 0.2)
     with (

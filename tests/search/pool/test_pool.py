@@ -123,8 +123,7 @@ for _ in Pool(time.sleep, workers=2, {option}).run(itertools.cycle([0.01, 0.3]))
 
 @pytest.mark.linux
 @pytest.mark.processes
-@pytest.mark.thorough
-@pytest.mark.rows(ci=slice(0, None, 2))
+@pytest.mark.conformance
 @pytest.mark.parametrize("option", ["can_fork=True", "can_fork=False", "environment={}"])
 def test_workers_of_a_killed_parent_end_without_a_trace(option):
     with TemporaryDirectory() as folder:  # `tmp_path` may be too long for a socket.

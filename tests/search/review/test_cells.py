@@ -101,7 +101,7 @@ def test_random_timer_shows_a_range_and_how_many_seeds_fail():
     assert 17 <= seconds["low"] < 24 < seconds["high"]
 
 
-@pytest.mark.rows(ci={"budget": [["rpo <= 0s"]]})
+@pytest.mark.conformance
 @pytest.mark.parametrize("budget", [["rpo <= 0s"], ["lost-writes == 0"], ["downtime < 1m"]])
 @pytest.mark.parametrize(
     ("options", "verdict"), [({"mode": "asynchronous", "lag": "50ms"}, "fail"), ({"mode": "semi-synchronous"}, "pass")]
@@ -150,6 +150,7 @@ def test_wiping_the_only_copy_exceeds_every_limit():
     assert "durability" in cell["failed_checks"]
 
 
+@pytest.mark.conformance
 def test_limit_on_tries_runs_out():
     cell = cell_of(shop("transactional-message", max_checks=15), crash("stock", "10m"), ["downtime < 1h"])
     assert cell["verdict"] == "fail"
@@ -158,6 +159,7 @@ def test_limit_on_tries_runs_out():
     assert harm_of(cell, "convergence-time")["seconds"]["high"] is None
 
 
+@pytest.mark.conformance
 @pytest.mark.parametrize(
     ("design", "fault", "max_events"),
     [
@@ -169,7 +171,6 @@ def test_limit_on_tries_runs_out():
             crash("n4", "1h"),
             100_000,
             id="slow-queue",
-            marks=pytest.mark.conformance,
         ),
     ],
 )

@@ -83,7 +83,7 @@ def assert_agrees(case, simulate):
     return cell
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_a_late_promotion_loses_the_lag_as_at_full_length(simulate):
     case = standby(40, 10, crash("leader", "3m"), ("rpo <= 5s",)).at_rate(2)
     cell = assert_agrees(case, simulate)

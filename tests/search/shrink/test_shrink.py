@@ -106,15 +106,14 @@ def test_result_fails_until_the_bug_is_fixed(shrunk: ShrinkResult, tmp_path: Pat
     assert CliRunner().invoke(app, ["run", "--simulate", "-q", "--set", 'system.broken=""', file]).exit_code == 0
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_changes_are_listed_only_on_request(shrunk: ShrinkResult, tmp_path: Path) -> None:
     document = save(shrunk, tmp_path)
     assert "network.links" not in str(shrink_screen(document, None).notes)
     assert "network.links" in str(shrink_screen(document, None, show_all=True).notes)
 
 
-@pytest.mark.rows(ci=1)
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.parametrize("budget", [Budget(work=1), Budget(runs=4)], ids=["work", "runs"])
 def test_spent_budget_leaves_the_smallest_run_so_far_and_says_so(budget: Budget, tmp_path: Path) -> None:
     document = save(shrink(load_planted(), PLANTED_SEED, budget), tmp_path)
@@ -200,8 +199,7 @@ workload = { rate = 50 }
 """The receiver applies a transfer again if its message comes twice. One transfer and one message are enough."""
 
 
-@pytest.mark.thorough
-@pytest.mark.rows(ci=slice(0, None, 3))
+@pytest.mark.conformance
 @pytest.mark.parametrize(
     ("chance", "kind"),
     [

@@ -75,8 +75,7 @@ def _all_of(words):
     return [(a, b, c) for a in words.split() for b in words.split() for c in words.split()]
 
 
-@pytest.mark.rows(ci=1)
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.parametrize(
     ("members", "value", "bounds"),
     [

@@ -21,8 +21,7 @@ def verify_shipped(name, *overrides):
     return result_of(Verification(load_plan(find_experiment(name), seed=None, overrides=overrides, simulate=True)))
 
 
-@pytest.mark.rows(ci=1)
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.parametrize(("pattern", "variant", "check"), CLASSIC_BUGS)
 def test_the_exhaustive_search_finds_a_classic_bug(pattern, variant, check, monkeypatch):
     monkeypatch.setattr("chaosctl.search.verify.ROUNDS_FOR_A_SHORTER_ONE", 1)

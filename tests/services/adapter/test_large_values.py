@@ -126,7 +126,7 @@ def test_driver_may_return_bytes():
 
 
 @pytest.mark.processes
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.parametrize(
     ("operations", "bug", "promise", "description"),
     [
@@ -143,7 +143,7 @@ def test_damaged_value_fails_the_run(operations, bug, promise, description):
 
 
 @pytest.mark.processes
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.parametrize(
     ("write", "size", "has_note"),
     [

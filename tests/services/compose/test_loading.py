@@ -132,7 +132,7 @@ def test_a_server_is_recognised_by_what_its_image_runs(server, kind, request):
         assert access_to(project.services["db"], project, kind, url=None) == (None, Login("shop", "x3", "shop"))
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.parametrize("name", ["create-invoices", "migrate", "worker"])
 def test_only_the_file_and_never_the_name_says_whether_a_service_runs_once(name):
     def service(*overrides, **settings):

@@ -63,7 +63,7 @@ def test_the_default_plan_finds_a_compaction_that_drops_writes(version):
         assert ends_as(finished.verdict, "pass")
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_actions_that_fail_or_hang_give_unknown_with_their_output_and_leave_nothing_behind(monkeypatch):
     monkeypatch.setenv("ADMIN_KEY", "hunter22")
     actions = {

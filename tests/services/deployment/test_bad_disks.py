@@ -72,10 +72,9 @@ def error(mode, duration="800ms"):
 # Disk errors.
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.processes
 @needs_filter
-@pytest.mark.rows(ci=1)
 @pytest.mark.parametrize(
     ("behaviour", "expected"),
     [("ignores", "fail: durability"), ("exits", "pass"), ("stays-down", "fail: progress: n1 could not restart")],
@@ -168,9 +167,8 @@ def test_a_crash_that_damages_nothing_gives_no_pass(faults, words):
     assert words in text
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.processes
-@pytest.mark.rows(ci=1)
 @pytest.mark.parametrize("waits_for_recovery", [False, True])
 @pytest.mark.parametrize("how", ["lose-unsynced", "wipe"])
 def test_losing_an_empty_disk_gives_no_pass(how, waits_for_recovery):

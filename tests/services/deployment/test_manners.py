@@ -52,7 +52,7 @@ ready = "http://{{listen:80}}/"
 """
 
 
-@pytest.mark.rows(ci=1)
+@pytest.mark.conformance
 @pytest.mark.parametrize(
     ("manner", "keys"),
     [("gateway", {}), ("form", {"success": BY_STATUS}), ("no-length", {"faults": STOPS})],
@@ -86,6 +86,7 @@ def test_a_redirect_to_a_login_page_is_no_success(on_processes):
         on_processes(experiment("logged-out", success=BY_STATUS))
 
 
+@pytest.mark.conformance
 def test_the_token_of_a_login_is_in_no_log(on_processes, tmp_path):
     keys = 'login = { post = "/login", body = {}, extract = "token" }\nheaders = { Authorization = "Bearer {token}" }'
     on_processes(experiment("gateway", keys=keys).replace('"2s"', '"200ms"'))

@@ -69,7 +69,7 @@ def run_example(tmp_path, monkeypatch):
     assert wait_for_leftovers(mark) == []
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_a_partition_loses_writes_that_no_majority_has(run_example):
     verdict = run_example("kvd/kvd.toml", *SHORT_RUN_OVERRIDES).verdict
     assert verdict.checks["linearizable"].result == "fail"
@@ -160,7 +160,7 @@ def running_store(tmp_path):
         process.kill()
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_an_external_store_can_be_tested_repeatedly(tmp_path, running_store):
     file = tmp_path / "running.toml"
     file.write_text(
@@ -295,7 +295,7 @@ def test_a_rolling_restart_drops_requests_unless_the_service_finishes_them(run_e
     assert (metrics.value("dropped-requests") > 0) == (name == "drops")
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_a_service_that_ignores_sigterm_serves_until_it_is_killed(run_example, tmp_path):
     (tmp_path / "store.py").write_text(f"import signal; signal.signal(signal.SIGTERM, signal.SIG_IGN){WRAPPING_STORE}")
     (tmp_path / "store.toml").write_text(WRAPPING_EXPERIMENT)
@@ -322,7 +322,7 @@ http.server.BaseHTTPRequestHandler.do_POST = install
 """
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.linux
 def test_the_setup_runs_once_and_outlasts_a_power_cut(run_example, tmp_path):
     log = tmp_path / "log"

@@ -106,7 +106,7 @@ def test_a_node_that_stays_sick_fails_its_fault_and_gets_no_further_one(game_day
     assert "after first" in result.verdict.why
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_a_run_stops_at_its_limit_and_reads_the_data(game_day):
     outage = fault("outage", '"all"', at=1, duration=15)
     result = game_day(outage, LATER, keys='expect.thresholds = ["downtime < 300ms"]')

@@ -127,13 +127,8 @@ def test_the_crash_comes_even_if_the_machine_cannot_hold_syncs(monkeypatch):
 
 
 @pytest.mark.processes
-@pytest.mark.parametrize(
-    ("bug", "result"),
-    [
-        pytest.param("answers-before-copy", "fail", marks=pytest.mark.thorough),
-        pytest.param("none", "pass", marks=pytest.mark.conformance),
-    ],
-)
+@pytest.mark.conformance
+@pytest.mark.parametrize(("bug", "result"), [("answers-before-copy", "fail"), ("none", "pass")])
 def test_a_write_that_is_acknowledged_before_its_copy_is_missed(bug, result):
     settings = ("system.nodes=2", "workload.rate=30", "expect.promise=no-failover")
     verdict = run_steps(STORE, bug, ["crash-n1-before-replication"], *settings).verdict

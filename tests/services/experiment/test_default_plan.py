@@ -40,7 +40,7 @@ ready = "http://{{listen:80}}/"
     return load_plan(file, seed=1, overrides=overrides, simulate=False)
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_a_lock_is_held_during_the_crash_and_skipped_faults_are_reported(tmp_path):
     finished = run_service(tmp_path, "lock", "forgets-owner", "system.nodes=1", "duration=2.1s", "workload.timeout=10s")
     recording = finished.recording

@@ -93,8 +93,7 @@ def restarts_several(fault):
     return isinstance(fault, Crash) and (fault.target == "all" or len(target_names(fault.target)) > 1)
 
 
-@pytest.mark.rows(ci=1)
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.parametrize(
     ("text", "promise", "is_forbidden"),
     [

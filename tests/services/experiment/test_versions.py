@@ -187,7 +187,7 @@ def test_the_old_version_does_not_borrow_a_program_that_it_lacks(start):
     assert SAME_CODE in error_of("main", FILE.rename("shop/api/release.toml"))
 
 
-@pytest.mark.rows(ci=slice(0, None, 2))
+@pytest.mark.conformance
 @pytest.mark.usefixtures("shop")
 @pytest.mark.parametrize(
     ("start", "installed"),

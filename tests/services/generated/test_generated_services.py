@@ -48,6 +48,7 @@ def assert_right_verdict(run, service):
 
 @pytest.mark.thorough
 @pytest.mark.processes
+@pytest.mark.rows(ci=slice(1, None))
 @pytest.mark.parametrize(
     "words",
     [

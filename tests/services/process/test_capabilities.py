@@ -45,11 +45,12 @@ def error_of(code, *prefix):
     return result.stderr if result.returncode else None
 
 
+@pytest.mark.conformance
 def test_a_server_runs_below_a_private_folder_and_root_sees_its_files():
     assert error_of(SERVER, *CONFINE) is None
 
 
-@pytest.mark.rows(ci=slice(0, None, 2))
+@pytest.mark.conformance
 @pytest.mark.parametrize(
     ("code", "dropped"), [(NETWORK + SERVER, ()), (SERVER, DEFAULT_CAPABILITIES)], ids=["namespaces", "accounts"]
 )

@@ -62,7 +62,7 @@ def test_a_client_repeats_its_request_after_a_reset(aimed_run, fault, orders):
     assert aimed_run.count_lines("orders", hit.request_id) == orders
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_a_reset_loses_its_message_but_not_the_earlier_ones_of_the_same_write(aimed_run):
     request_id = aimed_run.hit_by("reset").request_id
     arrivals = [aimed_run.count_lines("received", f"{request_id} {number}") for number in (1, 2, 3)]
@@ -101,8 +101,7 @@ def test_replicas_and_connections_share_one_count(misspelt_run, fault, nth):
     assert run.hit_by(fault).sent == matching[nth - 1]
 
 
-@pytest.mark.thorough
-@pytest.mark.rows(ci=1)
+@pytest.mark.conformance
 @pytest.mark.parametrize("cause", ["not-started/when", "no-effect/match"])
 def test_a_label_that_never_occurs_makes_the_verdict_unknown(misspelt_run, cause):
     run, _ = misspelt_run

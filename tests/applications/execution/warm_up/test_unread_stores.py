@@ -48,7 +48,7 @@ environment.DATABASE = "postgresql://app@{db:5432}/app"
 )
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_validate_warns_of_a_server_that_passes_nothing_on():
     Path("stores.toml").write_text(STORES)
     (note,) = json.loads(run_chaosctl("validate", "stores.toml", "--json").stdout)["notes"]
