@@ -26,9 +26,9 @@ from chaosctl.services.crash_points.file_names import FileNames
 from chaosctl.services.crash_points.points import CrashCase, CrashPoint
 from chaosctl.services.experiment.step import steps_of
 from chaosctl.services.process.call_filter import can_filter
-from chaosctl.support.errors import BadInput
+from chaosctl.support.errors import BadInput, ExitCode
 from tests import machine
-from tests.conftest import HANG_TIMEOUT_S
+from tests.conftest import HANG_TIMEOUT_S, skip_at_end
 from tests.reports.printed import latest_run
 from tests.waiting import wait_until
 
@@ -60,6 +60,11 @@ def chaosctl(command, file, *overrides):
         [document] = Path("results").glob("*/explore/explore.json")
         output += CliRunner().invoke(app, ["report", "--all", str(document.parent.parent)]).stdout
     return result.exit_code, " ".join(output.replace("\\\n", "").split())
+
+
+def was_starved(exit_code):
+    """On a busy machine, the store may get too few writes to reach its snapshot. The test is then skipped."""
+    return exit_code == ExitCode.UNKNOWN and skip_at_end(latest_run().verdict.disturbance)
 
 
 def store_with(old, new):
@@ -132,10 +137,13 @@ def test_a_crash_at_the_point_loses_writes_only_if_the_order_is_wrong(wait_for_r
         crash("truncate log:post", ", adaptive = true" * wait_for_recovery), wait_for_recovery=wait_for_recovery
     )
     exit_code, screen = chaosctl("run", EXAMPLES / "snapshot/log-first.toml", *overrides)
-    assert exit_code == 1
-    assert latest_run().metrics.find("lost-writes").value
-    assert "sync snapshot.new, truncate log." in screen
-    assert chaosctl("run", EXAMPLES / "snapshot/log-last.toml", *overrides)[0] == 0
+    if not was_starved(exit_code):
+        assert exit_code == 1
+        assert latest_run().metrics.find("lost-writes").value
+        assert "sync snapshot.new, truncate log." in screen
+
+    exit_code, screen = chaosctl("run", EXAMPLES / "snapshot/log-last.toml", *overrides)
+    assert exit_code == 0 or was_starved(exit_code), screen
 
 
 @needs_filter
