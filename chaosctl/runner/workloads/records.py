@@ -15,7 +15,7 @@ delete. So clients follow three rules, on which the checks rely:
 3. Then they only read it, because a later write may rightly create it again, or change the next holder of its ID.
 
 The exception to rules 2 and 3 is a service whose update rejects a deleted record. There, some updates race with the
-delete, and the step without a fault sends some just after it.
+delete, and a few follow it at once.
 
 A delete that finds nothing proves no loss, because a proxy may have repeated it. So after a fault, clients delete a
 record only once a read has found it again. One that is lost stays for the final reads.
@@ -86,6 +86,12 @@ DELETES_PER_FAULT = 2
 
 OPENING_RECORDS = 6
 """The step without a fault creates so many records twice at once, and takes as many from create to delete."""
+
+LATE_UPDATES = OPENING_RECORDS
+"""So many records get an update just after their delete, in the step without a fault or else beside the first races.
+
+A race finds an update that ignores the delete only if that update happens to arrive last.
+"""
 
 OPENING_VERSION_RACES = 44
 """The step without a fault has so many races of updates with one version.
@@ -186,6 +192,7 @@ class Records(Workload):
         self.unfinished: Counter[int] = Counter()  # By record: the attempts of writes that may still take effect.
         self.unread: dict[int, None] = {}  # An ordered set: the records written since the last `read_back`.
         self.rejected_step: Invocation | None = None
+        self.late_update_count = 0  # The updates that were sent just after the delete of their record.
         self.scripted_writes: defaultdict[int | None, list[Invocation]] = defaultdict(list)  # By value.
         self.due_deletes: Counter[str] = Counter()  # By node.
         self.to_delete: set[int] = set()  # The old records whose delete waits for a read.
@@ -325,21 +332,19 @@ class Records(Workload):
             yield [self.update(name), self.update(name)]
             yield self.part(AroundFaults).at_every_node([self.read(name)])
         if "delete" in self.options.sends and self.may_delete(record):
-            yield from self._end_of_life(record, races_delete=races_delete)
-
-    def _end_of_life(self, record: _Record, *, races_delete: bool) -> Iterator[list[Invocation]]:
-        """Delete a record. If the service promises to reject an update of it from then on, send one.
-
-        A race would test that promise only if its update happened to arrive last.
-        """
-        name = record.name
-        may_update = self.options.races_deletes and self.may_update(record)
-        rivals = [self.update(name)] if races_delete and may_update else []
-        yield [*rivals, self.delete(name)]
-        yield self.part(AroundFaults).at_every_node([self.read(name)])
-        if may_update and self.is_deleted(name):
-            yield [self.update(name)]
+            may_update = self.options.races_deletes and self.may_update(record)
+            rivals = [self.update(name)] if races_delete and may_update else []
+            yield [*rivals, self.delete(name)]
             yield self.part(AroundFaults).at_every_node([self.read(name)])
+            if may_update:
+                yield from self.update_deleted(name)
+
+    def update_deleted(self, name: int) -> Iterator[list[Invocation]]:
+        """Yield an update that the service has promised to reject, and then a read, unless the delete has failed."""
+        if self.is_deleted(name):
+            self.late_update_count += 1
+            yield [self.update(name)]
+            yield [self.read(name)]
 
     def take_all_names(self) -> list[int]:
         """Return all records, also the deleted ones, to a caller that reads them in place of the next `read_back`."""
@@ -608,6 +613,7 @@ class RecordsAroundFaults(AroundFaults):
 
     def __post_init__(self) -> None:
         self._raced: int | None = None  # The record that the last race has deleted.
+        self._after_delete: Iterator[list[Invocation]] = iter(())  # The remaining steps of a late update.
         self._acknowledged_before_fault: list[Invocation] = []
 
     def before_checkpoint(self) -> Iterator[list[Invocation]]:
@@ -623,6 +629,20 @@ class RecordsAroundFaults(AroundFaults):
             yield [workload.list_all()]
 
     def race(self, count: int, random: Random) -> list[Invocation]:
+        return [*self._conflicting_operations(random), *self._step_of_late_update(random)]
+
+    def _step_of_late_update(self, random: Random) -> list[Invocation]:
+        """Return the delete of a record, and in the next two calls its update and its read."""
+        workload = self.workload
+        if step := next(self._after_delete, None):
+            return step
+        is_due = workload.options.races_deletes and workload.late_update_count < LATE_UPDATES
+        if is_due and (record := workload.pick(random, self._may_race)):
+            self._after_delete = workload.update_deleted(record.name)
+            return [workload.delete(record.name)]
+        return []
+
+    def _conflicting_operations(self, random: Random) -> list[Invocation]:
         """Return two creates, which may get one ID, or else conflicting operations on one record."""
         workload = self.workload
         if self._raced is not None:  # Read it now. After the next fault, that fault would seem to be the cause.
@@ -662,6 +682,7 @@ class RecordsAroundFaults(AroundFaults):
         """Choose the writes that each node gets again. To the service, that looks as if their responses were lost."""
         workload = self.workload
         self._forget_confirmations()
+        self._after_delete = iter(())  # A fault may undo the delete, and the update would then seem to be the cause.
         is_due = is_start and "delete" in workload.options.sends
         workload.due_deletes = Counter(dict.fromkeys(workload.nodes, DELETES_PER_FAULT) if is_due else ())
         if not workload.options.retried:

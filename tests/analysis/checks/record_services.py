@@ -100,7 +100,7 @@ class Service:
             case "forgets updates":
                 self.values = {key: self.first_values[key] for key in self.values}
             case "forgets its last ID":
-                self.last_id = 0
+                self.last_id = min(self.values) - 1
             case "forgets requests":
                 self.applied.clear()
             case "forgets its index":

@@ -11,7 +11,7 @@ from chaosctl.runner.workloads.parts.around_faults import AroundFaults
 from chaosctl.runner.workloads.parts.probing import Probing
 from chaosctl.runner.workloads.parts.repeated_writes import RepeatedWrites
 from chaosctl.runner.workloads.parts.scripts import Scripts
-from chaosctl.runner.workloads.records import Records, RecordsOptions
+from chaosctl.runner.workloads.records import LATE_UPDATES, Records, RecordsOptions
 from chaosctl.runner.workloads.workload import Outcome
 
 NODES = ("n1", "n2")
@@ -40,13 +40,16 @@ class Referee:
         self.unfinished = Counter()
         self.attempts = Counter()
         self.raced_deletes = 0
+        self.late_updates = 0
 
     def send(self, invocation):
         if invocation is None:
             return
         name, value = invocation.value
         assert invocation.f == "create" or name in self.created
-        assert invocation.f == "read" or name not in self.deleted
+        if invocation.f != "read" and name in self.deleted:
+            assert invocation.f == "update"
+            self.late_updates += 1
         if invocation.f == "delete":
             self.raced_deletes += self.unfinished[name] > 0
             self.deleted.add(name)
@@ -99,6 +102,7 @@ def test_only_promised_writes_are_repeated_or_race_with_a_delete(seed, retries, 
     referee = Referee(records(races_deletes=races_deletes, **retries), seed).play()
     assert {f for (f, _value), count in referee.attempts.items() if count > 1} == set(retries.get("retried", ()))
     assert (referee.raced_deletes > 0) == races_deletes
+    assert referee.late_updates == LATE_UPDATES * races_deletes
     assert referee.deleted
     final_reads = {(read.node, read.value[0]) for read in referee.workload.final() if read.f == "read"}
     assert final_reads == {(node, name) for node in NODES for name in referee.created}

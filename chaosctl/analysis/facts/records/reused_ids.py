@@ -6,8 +6,8 @@ new record at once, as SQLite does by default, such a *late* update rightly chan
     update A to 7 --------------------------------------> ok
          delete A, with ID 5     create B, ok with ID 5         a read of ID 5 returns 7
 
-That looks as if A had come back, and as if B were lost. So A is not judged if a read has returned the value of a late
-update after A was gone, and another record may have had the ID for both that update and that read. B is not judged if
+That looks as if A had come back, and as if B were lost. So A is not judged if reads have returned the value of a late
+update after A was gone, and another record may have had the ID for that update and each such read. B is not judged if
 one of its own reads has returned the value. A late update whose value no such read returns excuses nothing.
 
 The other record may also be that of an indeterminate create, whose ID no client has learned. That counts only if the
@@ -31,8 +31,9 @@ class _LateUpdate(NamedTuple):
 
     record: RecordHistory
     value: int
+    start_index: int
     end_index: int
-    """The row of the history until which it may take effect."""
+    """The rows of the history between which it may take effect."""
 
     @property
     def record_id(self) -> str:
@@ -52,12 +53,12 @@ def unjudged_records(recording: Recording) -> set[RecordHistory]:
             reached = [
                 other for other, create in records.holders[update.record_id] if _may_reach(update, other, create)
             ]
-            unjudged.update(other for other in reached if _may_show(other, other.reads_of(update.value)))
+            unjudged.update(other for other in reached if _has_shown(other, update))
             revivals = _revivals(update)
-            if any(_may_show(other, revivals) for other in reached):
-                unjudged.add(record)
-            elif revivals:
+            if not all(any(_may_show(other, read) for other in reached) for read in revivals):
                 unexplained.append(update)
+            elif revivals:
+                unjudged.add(record)
     return unjudged | _explained_by_unknown_ids(recording, unexplained)
 
 
@@ -67,13 +68,14 @@ def _late_updates(record: RecordHistory) -> Iterator[_LateUpdate]:
     for value, attempts in record.attempts.items():
         if value == record.name:
             continue
+        start_index = attempts[0].invoked.index
         is_shown = any(read.last.index < record.delete.invoked.index for read in record.reads_of(value))
         if any(call.outcome == "info" or (call.is_deferred and not is_shown) for call in attempts):
-            yield _LateUpdate(record, value, END_OF_TIME)
+            yield _LateUpdate(record, value, start_index, END_OF_TIME)
             continue
         effective = filter(_may_have_taken_effect, attempts)
         if ends := [call.last.index for call in effective if record.may_be_deleted_by(call)]:
-            yield _LateUpdate(record, value, max(ends))
+            yield _LateUpdate(record, value, start_index, max(ends))
 
 
 def _may_have_taken_effect(update: Call) -> bool:
@@ -88,7 +90,7 @@ def _may_reach(update: _LateUpdate, other: RecordHistory, create: Call) -> bool:
 
 
 def _revivals(update: _LateUpdate) -> list[Call]:
-    """Return the reads that returned the value of an update, although its record was gone when they began."""
+    """Return the reads that returned the value of an update, if its record was gone when the later of them began."""
     record = update.record
     reads = [call for call in record.calls if call.verb == "read" and call.outcome == "ok"]
     own_values = list(record.attempts)
@@ -96,14 +98,19 @@ def _revivals(update: _LateUpdate) -> list[Call]:
     if record.delete and record.delete.outcome == "ok" and not record.delete.is_deferred:
         signs.append(record.delete)
     gone_index = min((call.last.index for call in signs), default=END_OF_TIME)
-    return [read for read in record.reads_of(update.value) if read.invoked.index > gone_index]
+    shown_by = record.reads_of(update.value)
+    return [read for read in shown_by if max(read.invoked.index, update.start_index) > gone_index]
 
 
-def _may_show(record: RecordHistory, reads: list[Call]) -> bool:
-    """Return whether a record may have existed during one of these reads."""
+def _has_shown(holder: RecordHistory, update: _LateUpdate) -> bool:
+    return any(_may_show(holder, read) for read in holder.reads_of(update.value))
+
+
+def _may_show(record: RecordHistory, read: Call) -> bool:
+    """Return whether a record may have existed during a read."""
     delete = record.delete
     gone_index = delete.last.index if delete and delete.outcome == "ok" and not delete.is_deferred else END_OF_TIME
-    return any(record.creates[0].invoked.index < read.last.index and read.invoked.index < gone_index for read in reads)
+    return record.creates[0].invoked.index < read.last.index and read.invoked.index < gone_index
 
 
 def _explained_by_unknown_ids(recording: Recording, updates: list[_LateUpdate]) -> set[RecordHistory]:

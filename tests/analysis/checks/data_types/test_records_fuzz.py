@@ -72,12 +72,12 @@ def assert_one_loss_is_found(ids: str, seeds: range) -> None:
             assert failed & {"durability", "unique-ids"}, seed
 
 
-def last_writer_of_id(record, service: Service, recording):
-    """Return the record whose update wrote the value that the service has, in the end, under this record's ID."""
+def keys_to_blame(record, service: Service, recording):
+    """Return a revived record, and the earlier holder of its ID whose late update has written the last value there."""
     [record_id] = record.creates_by_id
-    last_value = service.values[int(record_id)]
-    [name] = {call.invoked.value[0] for call in calls_of(recording, "update") if call.invoked.value[1] == last_value}
-    return records_of(recording).by_name[name]
+    last_value = service.values.get(int(record_id))
+    names = {call.invoked.value[0] for call in calls_of(recording, "update") if call.invoked.value[1] == last_value}
+    return {record.key, *(records_of(recording).by_name[name].key for name in names)}
 
 
 def assert_revivals_are_found(ids: str, seeds: range) -> None:
@@ -88,14 +88,10 @@ def assert_revivals_are_found(ids: str, seeds: range) -> None:
         records = records_of(recording).by_name
         found = {case.delete.key for case in resurrections_of(recording).cases}
         excused = {record.key for record in unjudged_records(recording)}
-        revived = {records[name].key for name in service.revived if records[name].delete.outcome == "ok"}
-        expected = revived - excused
-        for name in service.revived:
-            # A late update of an earlier holder of the ID may replace the revived value before any read has shown it.
-            if records[name].key in expected - found:
-                expected.remove(records[name].key)
-                expected.add(last_writer_of_id(records[name], service, recording).key)
-        assert found == expected, seed
+        revived = [records[name] for name in service.revived if records[name].delete.outcome == "ok"]
+        to_blame = {record.key: keys_to_blame(record, service, recording) for record in revived}
+        assert found <= set().union(*to_blame.values()), seed
+        assert all(keys & found for key, keys in to_blame.items() if key not in excused), seed
         found_count += len(found)
     assert found_count > 0
 
