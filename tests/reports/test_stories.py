@@ -1,6 +1,8 @@
 """The answer of a run has the worst thing that happened, its story has the cause, and a sweep says the same."""
 
 import json
+import re
+from math import ceil, floor
 from pathlib import Path
 from random import Random
 
@@ -11,6 +13,7 @@ from chaosctl.analysis.findings.shown_outages import fault_ended_before, longest
 from chaosctl.recording.files.stored_run import read_run
 from chaosctl.recording.files.verdict_document import Verdict
 from chaosctl.reports.ci.document import summary_json
+from chaosctl.reports.screen.answer import answer_of
 from chaosctl.reports.screen.data_clause import CONSISTENT, data_clause
 from chaosctl.reports.screen.of_run import screen_of
 from chaosctl.reports.screen.values import ALL_DATA_TEXT, WITHOUT_ISOLATED
@@ -206,3 +209,49 @@ def test_the_data_is_called_consistent_only_if_every_check_of_it_has_passed(simu
         {"waived": {"convergence": "a threshold allows the loss"}},
     ):
         assert data_clause(replace(run, verdict=replace(verdict, **change))) != CONSISTENT
+
+
+@pytest.mark.parametrize(("failure_timeout", "has_returned"), [("5s", True), ("300ms", False)])
+def test_a_missed_failover_time_says_if_the_old_leader_only_came_back(simulated, failure_timeout, has_returned):
+    run = simulated(f"""
+        seed = 0
+        duration = "2s"
+        workload.rate = 10
+        faults = [{{ kind = "crash", target = "leader", at = "500ms", duration = "1s" }}]
+        expect.thresholds = ["failover-time < 100ms"]
+        [system]
+        pattern = "primary-backup"
+        nodes = 2
+        options = {{ failover = "automatic", failure_timeout = "{failure_timeout}" }}
+    """)
+    assert ("n1" in answer_of(run).partition("limit")[2]) == has_returned
+
+
+def test_the_answer_has_the_availability_if_most_requests_fail_without_an_outage(simulated):
+    run = simulated("""
+        seed = 0
+        duration = "8s"
+        workload.rate = 20
+        system = { pattern = "tcc", nodes = 3, options.try_timeout = "100ms" }
+        faults = [{ kind = "delay", target = "n3", at = "1s", duration = "6s", amount = "300ms" }]
+    """)
+    availability = run.metrics.find("availability", phase="faults").value
+    assert 0 < availability < 0.5
+    assert re.search(rf"\b({floor(100 * availability)}|{ceil(100 * availability)}) % of the requests", answer_of(run))
+
+
+@pytest.mark.parametrize(("limit", "is_missed_anyway"), [("1ms", True), ("50ms", False)])
+def test_a_missed_limit_says_if_it_needs_no_fault(limit, is_missed_anyway):
+    write(
+        {
+            "case.toml": f"""
+        seed = 0
+        duration = "1s"
+        system.pattern = "single"
+        faults = [{{ kind = "pause", target = "n1", at = "300ms", duration = "200ms" }}]
+        expect.thresholds = ["latency-p95 < {limit}"]
+    """
+        }
+    )
+    assert chaosctl("run --simulate case.toml").exit_code == 1
+    assert ("without faults" in answer_of(latest_run())) == is_missed_anyway

@@ -141,8 +141,23 @@ class TasksRecovered(Metric):
 
 def is_failover_time_from_fault(recording: Recording) -> bool:
     """Return False if the `failover-time` is a later time without a leader, which did not begin with its fault."""
-    longest = max(_failovers(Observed(recording)), key=lambda each: each.interval.seconds, default=None)
+    longest = _longest_failover(recording)
     return longest is None or longest.interval.start_ns == longest.fault.start_ns
+
+
+def returning_leader(recording: Recording) -> str:
+    """Return the node that was the leader both before and after the `failover-time`, or "" if there is none."""
+    longest = _longest_failover(recording)
+    if longest is None or longest.interval.is_open:
+        return ""
+    terms = [term for term in terms_of(recording) if not term.is_empty]
+    before = [term.node for term in terms if term.start_ns <= longest.interval.start_ns][-1:]
+    after = [term.node for term in terms if term.start_ns == longest.interval.end_ns]
+    return after[0] if after and after == before else ""
+
+
+def _longest_failover(recording: Recording) -> "_Reaction | None":
+    return max(_failovers(Observed(recording)), key=lambda each: each.interval.seconds, default=None)
 
 
 def with_polling_precision(values: list[MeasuredValue], observed: Observed) -> list[MeasuredValue]:

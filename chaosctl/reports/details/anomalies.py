@@ -23,7 +23,7 @@ from chaosctl.analysis.checks.consistency.durability import Durability
 from chaosctl.analysis.facts.data.resurrections import resurrections_of
 from chaosctl.analysis.facts.visibility import visibility_of
 from chaosctl.analysis.facts.visibility.registers import conflict_losers
-from chaosctl.analysis.facts.visibility.unreplicated import state_of_lost
+from chaosctl.analysis.facts.visibility.unreplicated import are_misses_corrupt, state_of_lost
 from chaosctl.analysis.findings.damage import UNDONE_DELETE
 from chaosctl.analysis.findings.gravity import by_gravity, gravity_of, tells_resurrection
 from chaosctl.analysis.metrics.consistency import checked_reads, lost_writes
@@ -217,6 +217,8 @@ def _counted_anomalies(run: StoredRun) -> dict[CountedAnomaly, Damage]:
         times_ns = tuple(read.call.ended_ns for read in checked_reads(run.recording) if read.is_stale)
         stale_count = round(stale.value * stale.samples)
         noun, state = ("dequeue", "wrongly empty") if run.recording.info.data_type == "queue" else ("read", "stale")
+        if are_misses_corrupt(visibility_of(run.recording).reads):
+            state = "corrupt"
         counted["stale-reads"] = Damage(stale_count, noun, state, out_of=stale.samples, times_ns=times_ns)
     return counted
 

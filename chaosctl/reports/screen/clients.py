@@ -5,6 +5,7 @@
     The majority stayed up, but the minority had an outage of 1.00–1.06 s.
     The system was down for 0.88–1.20 s after the crash of n2, and 10 of 988 requests timed out.
     The worst region, dub, was down for 30.70–32.39 s; in all, 183 of 1780 requests failed.
+    Only 30 % of the requests succeeded during the delay; in all, 140 of 600 requests failed.
 
 It tells both, because neither implies the other: requests can wait out an outage, and fail without one.
 """
@@ -34,6 +35,7 @@ from chaosctl.faults.partition import Partition
 from chaosctl.faults.wording import name_nodes
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.recording import Recording
+from chaosctl.recording.spans import total_length_ns
 from chaosctl.reports.details.anomalies import failed_checks
 from chaosctl.reports.details.failed_requests import (
     crowded_out_count,
@@ -42,13 +44,13 @@ from chaosctl.reports.details.failed_requests import (
     failures_without_fault,
 )
 from chaosctl.reports.details.tables import overall_value
-from chaosctl.reports.screen.cause_clause import fault_with_victims
+from chaosctl.reports.screen.cause_clause import fault_noun, fault_with_victims
 from chaosctl.reports.screen.strip import has_many_faults
 from chaosctl.reports.screen.values import measured_text
 from chaosctl.reports.timeline.outage_words import kinds_text, outage_text
 from chaosctl.reports.wording.formatting import join_nonempty
 from chaosctl.support.text import plural
-from chaosctl.support.units import duration_words
+from chaosctl.support.units import NS_PER_S, duration_words
 
 LATENCY_RISE = 2
 """The answer mentions a latency that is this many times as high during faults as before them."""
@@ -63,11 +65,33 @@ def clients_clause(run: StoredRun) -> str:
         return f"the failover took {failover}" if failover else ""
 
     outage, failures = outage_clause(run), failures_of_run_text(run)
+    if failures and (degraded := _degraded_clause(run)):
+        return f"{degraded}; in all, {failures}"
     if not outage:
         return join_nonempty(", but ", requests_clause(run), "" if failures else _latency_clause(run))
     if failures or worse_local_outage(run.recording):
         return join_nonempty(_link_to_failures(run), outage, failures)
     return f"{outage}, but requests waited, and none failed{_exception_for(run.recording)}"
+
+
+def _degraded_clause(run: StoredRun) -> str:
+    """Return that most requests failed during the faults although the system was mostly up, or "".
+
+    The downtime would then make a long disruption look like a brief one, so the table alone has it.
+    """
+    recording = run.recording
+    availability = overall_value(run, "availability", FAULTS)
+    if not availability or availability.is_lower_bound or not 0 < (availability.value or 0) < 1 / 2:
+        return ""
+    phases = Phases.of(recording)
+    outages = [*counted_outages(recording), *outages_of(recording).notable_while_held()]
+    is_mostly_up = sum(outage.seconds for outage in outages) < total_length_ns(phases.spans(FAULTS)) / NS_PER_S / 2
+    if not is_mostly_up or _outage_of_worst_region(run):
+        return ""
+    period = fault_noun(phases.faults[0].row.fault) if len(phases.faults) == 1 else "the faults"
+    clause = f"only {measured_text(run, 'availability', availability)} of the requests succeeded during {period}"
+    local = worse_local_outage(recording)
+    return f"{clause}, and {_local_outage_clause(run, local)}" if local else clause
 
 
 def _link_to_failures(run: StoredRun) -> str:

@@ -89,6 +89,8 @@ def _finding(run: StoredRun, name: str, check: CheckResult, *, is_first: bool) -
     """
     if check.has_exits:
         return "a node exited unexpectedly"
+    if name == "progress":
+        return "the system did not recover"
     claim = as_clause(check.claim)
     if claim and not is_first and gravity_of(check) is Gravity.INVARIANT and _fits(name, claim):
         return claim

@@ -2,6 +2,7 @@
 
 from chaosctl.analysis.findings.blame import blame_of
 from chaosctl.analysis.metrics import measures_damage
+from chaosctl.analysis.metrics.failover import returning_leader
 from chaosctl.analysis.verdict.missed_thresholds import faults_of_missed_requests
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.files.verdict_document import (
@@ -49,7 +50,9 @@ def clauses_of_missed_limit(run: StoredRun, missed: ThresholdResult) -> list[str
     if missed.is_suspected or run.recording.info.has_real_programs:  # No control run has tested a fault.
         clause = _with_faults_of_its_time(run.recording, missed, clause)
     elif missed is first_missed:  # Control runs judge only that one.
-        clause = with_causes(run.recording, blame_of(run), clause)
+        clause = with_causes(run.recording, blame_of(run), clause) + _without_faults_remark(run)
+    if missed.metric == "failover-time" and (leader := returning_leader(run.recording)):
+        clause += f"; no other node took over before {leader} was the leader again"
     if missed.metric == "dual-leader-time" and has_idle_stale_leader(run):
         return [f"{clause}, but the stale leader did no work", clients_clause(run)]
     if measures_damage(missed.metric):
@@ -57,6 +60,11 @@ def clauses_of_missed_limit(run: StoredRun, missed: ThresholdResult) -> list[str
     if missed.metric == "downtime":
         return [join_nonempty(", and ", clause, requests_clause(run)), data_clause(run)]
     return [clause, join_nonempty("; ", data_clause(run), clients_clause(run))]
+
+
+def _without_faults_remark(run: StoredRun) -> str:
+    is_missed = any(control.is_fault_free and control.threshold == Verdict.FAIL for control in run.controls)
+    return ", which a run without faults misses too" if is_missed else ""
 
 
 def _with_faults_of_its_time(recording: Recording, missed: ThresholdResult, clause: str) -> str:

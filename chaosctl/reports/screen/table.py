@@ -12,7 +12,7 @@ Here is one:
 
 from chaosctl.analysis.facts.run.phases import ALL, BEFORE, FAULTS, Phases
 from chaosctl.analysis.findings.shown_outages import kinds_down_longest
-from chaosctl.analysis.metrics.failover import is_failover_time_from_fault
+from chaosctl.analysis.metrics.failover import is_failover_time_from_fault, returning_leader
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.reports.details.tables import overall_value
 from chaosctl.reports.screen.blocks import ValueTable
@@ -43,6 +43,8 @@ def table_of(run: StoredRun) -> ValueTable | None:
     words |= run.recording.info.contract.cost_metrics
     if "failover-time" in names and not is_failover_time_from_fault(run.recording):
         words["failover-time"] = "longest time without a leader"
+    elif "failover-time" in names and (leader := returning_leader(run.recording)):
+        words["failover-time"] = f"until {leader} was the leader again"
     meanings = {name: printable(text) for name, text in words.items()}
     return ValueTable([PHASE_HEADINGS[phase] for phase in phases], rows, meanings) if rows else None
 

@@ -8,6 +8,7 @@ from chaosctl.experiment.model import SIDES
 from chaosctl.experiment.short_forms import THRESHOLD_SYNTAX
 from chaosctl.recording.files.verdict_document import ThresholdResult
 from chaosctl.reports.wording.formatting import PHASE_LABELS, join_nonempty
+from chaosctl.reports.wording.metric_names import metric_noun
 from chaosctl.reports.wording.numbers import limit_text
 from chaosctl.support.text import printable
 
@@ -27,11 +28,7 @@ def threshold_text(threshold: ThresholdResult, unit: str) -> str:
 
 def missed_threshold_clause(threshold: ThresholdResult, unit: str, value: str) -> str:
     """Return words such as "the downtime was 0.34–0.40 s, against a limit of 0.1 s", for the text of a `value`."""
-    quantity = join_nonempty(" ", threshold.metric, scope_text(threshold))
-    if unit not in ("", "s", "ms", "share", "1/s"):  # Any other unit names what is counted.
-        quantity = f"number of {quantity}"
-    elif unit == "share" and threshold.metric != "availability":
-        quantity = f"percentage of {quantity}"
+    quantity = join_nonempty(" ", metric_noun(threshold.metric, unit), scope_text(threshold))
     return f"the {quantity} was {value}, against a limit of {missed_limit_text(threshold, unit)}"
 
 

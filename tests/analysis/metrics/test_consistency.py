@@ -56,6 +56,12 @@ def test_the_loser_of_a_conflict_is_lost_if_the_winner_is_older(winner_ms, lost,
     assert store.value("lost-writes") == lost
 
 
+@pytest.mark.parametrize(("final_value", "lost"), [(1, 2), (None, 3), (999, 1)])
+def test_a_corrupt_value_has_replaced_only_the_last_write(final_value, lost):
+    store = Store().write(0, 1).write(20, 2).write(40, 3).read(FINAL_READ_MS, final_value, final=True)
+    assert store.value("lost-writes") == lost
+
+
 def test_a_write_that_no_other_has_replaced_is_lost():
     assert two_sides(winner_ms=100).read(150, 1).value("lost-writes") == 2
 

@@ -361,7 +361,7 @@ class _Kind(Enum):
     LACKING = "missing from the list"
     OUTDATED = "listed with another value than a read returns"
     EXTRA = "listed, but not found by a read"
-    REPEATED = "listed twice"
+    REPEATED = "duplicated, or listed twice"
 
 
 class _Mismatch(NamedTuple):
@@ -500,7 +500,7 @@ def _report_list(comparison: _Comparison) -> CheckResult:
     name = f"value {value_text(value)}" if record.key is None else _record_name(record)
     listing = {
         _Kind.LACKING: f"{call.node} served the list without {name}",
-        _Kind.REPEATED: f"{call.node} listed {name} twice",
+        _Kind.REPEATED: f"{call.node} listed {name} twice, or with a duplicate under another ID",
     }.get(kind, f"{call.node} listed {value_text(value)}")
 
     evidence = []

@@ -13,7 +13,7 @@ without a leader, because they may share a database or a file that the experimen
 """
 
 from collections import defaultdict
-from collections.abc import Hashable
+from collections.abc import Hashable, Iterable
 from dataclasses import replace
 from operator import attrgetter
 
@@ -72,7 +72,9 @@ def with_unreplicated(recording: Recording, visibility: Visibility) -> Visibilit
 
 
 def state_of_lost(recording: Recording, visibility: Visibility) -> str:
-    """Return "lost", unless a cache may hide the writes, or each is on just the node that acknowledged it."""
+    """Return "lost", unless the writes are corrupted, a cache may hide them, or each is on just one node."""
+    if are_misses_corrupt(read for read in visibility.reads if not visibility.lost.isdisjoint(read.missed)):
+        return "corrupted"
     if may_be_hidden_by_cache(recording, visibility):
         return "missing from the final reads"
     if terms_of(recording) or recording.info.membership.fixed_leader or visibility.is_guess or not visibility.lost:
@@ -82,6 +84,11 @@ def state_of_lost(recording: Recording, visibility: Visibility) -> str:
         shown |= {(read.call.node, write) for write in _returned_by([read], visibility.lost)}
     acknowledged = {(write.call.node, write) for write in visibility.lost}
     return "lost on all nodes but one" if shown == acknowledged else "lost"
+
+
+def are_misses_corrupt(reads: Iterable[Read]) -> bool:
+    """Return whether some of these reads missed a write, and each of those returned a value that no client has sent."""
+    return {read.is_corrupt for read in reads if read.missed} == {True}
 
 
 def may_be_hidden_by_cache(recording: Recording, visibility: Visibility) -> bool:
