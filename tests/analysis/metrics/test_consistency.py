@@ -173,6 +173,13 @@ def test_a_write_that_a_crash_rolled_back_is_lost_without_a_final_read():
     assert store.value("lost-writes") == store.value("lost-writes", phase="before") == 1
 
 
+@pytest.mark.parametrize(("next_value", "lost"), [(3, 0), (2, 1), (1, 2), (None, 3)])
+def test_a_key_that_is_only_missing_for_a_moment_has_lost_none_of_its_overwritten_writes(next_value, lost):
+    store = Store().fault(1000, 2000, targets=["n1"]).write(0, 1).write(20, 2).write(40, 3)
+    store.read(2100, None).read(2200, next_value).write(2300, 4).read(FINAL_READ_MS, 4, final=True)
+    assert store.value("lost-writes") == lost
+
+
 def test_the_losses_of_a_counter_belong_to_no_phase():
     store = Store("counter").call(0, 10, f="increment", value=[0, 1]).read(FINAL_READ_MS, 0, final=True)
     assert claims_by_phase(store, "lost-writes") == [1, AtLeast(0), None, None]
