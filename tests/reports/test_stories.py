@@ -255,3 +255,14 @@ def test_a_missed_limit_says_if_it_needs_no_fault(limit, is_missed_anyway):
     )
     assert chaosctl("run --simulate case.toml").exit_code == 1
     assert ("without faults" in answer_of(latest_run())) == is_missed_anyway
+
+
+def test_failures_after_the_load_name_the_restart_that_the_file_has_not_asked_for(simulated):
+    run = simulated("""
+        seed = 0
+        duration = "1s"
+        system.pattern = "raft"
+        workload = { rate = 40, timeout = "50ms" }
+        faults = [{ kind = "crash", target = ["n1", "n2"], at = "500ms" }]
+    """)
+    assert "n1" in answer_of(run).partition("later")[2]

@@ -20,6 +20,7 @@ from chaosctl.analysis.metrics.failed_requests import NUMBER, FailureReason, fai
 from chaosctl.faults.fault import Fault
 from chaosctl.faults.link_faults import Bandwidth, Delay
 from chaosctl.faults.node_faults import Disk
+from chaosctl.faults.wording import name_nodes
 from chaosctl.recording.calls import Call, calls_of, crowded_out, workload_calls
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.recording import Recording
@@ -70,9 +71,16 @@ def failures_of_run_text(run: StoredRun) -> str:
     text = f"{failed_count} of {len(counted)} requests {_failure_verb(failed)}"
     duration = duration_words(demand.phases.duration_ns / NS_PER_S, digits=3)
     if failed_later_count := len(failed) - failed_count:
-        return f"{text} in the first {duration}, and {failed_later_count} of {later_count} later"
+        return f"{text} in the first {duration}, and {failed_later_count} of {later_count} {_later(run.recording)}"
     has_damage = any(anomaly.damage for anomaly in found_anomalies(run))
     return f"{text} in {duration}" if has_damage else text
+
+
+def _later(recording: Recording) -> str:
+    """Name the restarts at the end of `duration`, which the file has not asked for, and which may cause an outage."""
+    cut_short = [period.row for period in Phases.of(recording).faults if period.is_cut_short]
+    nodes = sorted({node for row in cut_short if row.is_crash_start for node in row.targets})
+    return f"later, when chaosctl restarted {name_nodes(nodes)}" if nodes else "later"
 
 
 def _failure_verb(failed: Sequence[Call]) -> str:

@@ -30,6 +30,9 @@ from chaosctl.support.text import abbreviate, as_clause, printable
 MAX_GATE_LINES = 5
 MAX_SAVED_CHANGES = 10
 
+LESSER_LABELS = ("Range", "Counted")
+"""These notes only explain a number of the run, so they leave their room to those of the comparison."""
+
 
 def with_baseline(screen: Screen, run: StoredRun) -> Screen:
     """Return the screen of a run together with its comparison, if it has one. The worse of the two gives the answer."""
@@ -40,7 +43,8 @@ def with_baseline(screen: Screen, run: StoredRun) -> Screen:
     gate = [GateLine(result, printable(name), printable(value)) for result, name, value in _gate(comparison)]
     notes = [NoteLine(label, printable(text)) for label, text in _notes(comparison)]
     if not is_decided_by_baseline(run):
-        return replace(screen, gate=[*own_gate, *gate], notes=[*screen.notes, *notes])
+        all_notes = sorted([*screen.notes, *notes], key=lambda note: note.label in LESSER_LABELS)
+        return replace(screen, gate=[*own_gate, *gate], notes=all_notes)
 
     headline = screen.headline._replace(result=Verdict(comparison.verdict), label=comparison.verdict.upper())
     if comparison.has_run_error:

@@ -33,6 +33,8 @@ from chaosctl.analysis.metrics.outages import outages_of
 from chaosctl.faults.node_faults import Crash
 from chaosctl.faults.partition import Partition
 from chaosctl.faults.wording import name_nodes
+from chaosctl.recording.calls import calls_of
+from chaosctl.recording.files.measurements import MeasuredValue
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.recording import Recording
 from chaosctl.recording.spans import total_length_ns
@@ -81,17 +83,27 @@ def _degraded_clause(run: StoredRun) -> str:
     """
     recording = run.recording
     availability = overall_value(run, "availability", FAULTS)
-    if not availability or availability.is_lower_bound or not 0 < (availability.value or 0) < 1 / 2:
+    if not (_have_most_failed(availability) and _was_mostly_up(recording)) or _outage_of_worst_region(run):
         return ""
-    phases = Phases.of(recording)
-    outages = [*counted_outages(recording), *outages_of(recording).notable_while_held()]
-    is_mostly_up = sum(outage.seconds for outage in outages) < total_length_ns(phases.spans(FAULTS)) / NS_PER_S / 2
-    if not is_mostly_up or _outage_of_worst_region(run):
+    of_majority = run.metrics.find("availability", phase=FAULTS, side="majority") if run.metrics else None
+    if of_majority and not _have_most_failed(of_majority):  # The outage of the minority tells that better.
         return ""
-    period = fault_noun(phases.faults[0].row.fault) if len(phases.faults) == 1 else "the faults"
+    faults = Phases.of(recording).faults
+    period = fault_noun(faults[0].row.fault) if len(faults) == 1 else "the faults"
     clause = f"only {measured_text(run, 'availability', availability)} of the requests succeeded during {period}"
     local = worse_local_outage(recording)
     return f"{clause}, and {_local_outage_clause(run, local)}" if local else clause
+
+
+def _have_most_failed(availability: MeasuredValue | None) -> bool:
+    return availability is not None and not availability.is_lower_bound and 0 < (availability.value or 0) < 1 / 2
+
+
+def _was_mostly_up(recording: Recording) -> bool:
+    """Return whether the outages of the whole system took less than half of the time of the faults."""
+    outages = [*counted_outages(recording), *outages_of(recording).notable_while_held()]
+    faults_s = total_length_ns(Phases.of(recording).spans(FAULTS)) / NS_PER_S
+    return sum(outage.seconds for outage in outages) < faults_s / 2
 
 
 def _link_to_failures(run: StoredRun) -> str:
@@ -190,9 +202,17 @@ def _system_outage_clause(run: StoredRun) -> str:
         when = _after_fault_phrase(recording, longest) or _which_fault_phrase(run, longest)
         return f"{_longest_outage_clause(run)}{when}"
     if local:
-        when = _which_fault_phrase(run, local.outage)
+        when = _which_fault_phrase(run, local.outage) + _moved_remark(recording, local)
         return f"{downtime_subject(recording)} stayed up, but {_local_outage_clause(run, local)}{when}"
     return ""
+
+
+def _moved_remark(recording: Recording, local: ListedOutage) -> str:
+    """Explain an outage that is shorter than its fault, because another node than the clients' own has ended it."""
+    ending = (call for call in calls_of(recording) if call.ended_ns == local.recovered_ns and call.home in local.homes)
+    nodes = {call.node for call in ending}
+    has_moved = bool(nodes) and nodes.isdisjoint(local.homes) and set(local.homes) <= set(recording.info.nodes)
+    return f" until they moved to {name_nodes(sorted(nodes))}" if has_moved else ""
 
 
 def _longest_outage_clause(run: StoredRun) -> str:

@@ -18,7 +18,7 @@ from chaosctl.analysis.facts.run.phases import Phases
 from chaosctl.analysis.facts.run.stages import is_release
 from chaosctl.analysis.facts.run.steps import early_stop
 from chaosctl.analysis.findings.gravity import Gravity, gravity_of
-from chaosctl.analysis.findings.shown_outages import length_of, listed_outages, longest_outage
+from chaosctl.analysis.findings.shown_outages import length_of, longest_outage, worse_local_outage
 from chaosctl.analysis.metrics.demand import demand_of
 from chaosctl.analysis.metrics.outages import outages_of
 from chaosctl.analysis.verdict.fault_effects import gaps_of_unseen_faults, unreported_missed_starts
@@ -215,12 +215,12 @@ def _how_waiting_counts(run: StoredRun) -> str:
 
 
 def _wide_ranges(run: StoredRun, verdict: VerdictDocument) -> Iterator[str]:
-    """Explain the range of the longest outages if most of it is not the gap that the strip shows."""
+    """Explain the range of the answer's outages if most of it is not the gap that the strip shows."""
     if verdict.verdict is Verdict.UNKNOWN:  # The answer tells which bounds were too wide.
         return
     recording = run.recording
-    of_any_clients = max((each.outage for each in listed_outages(recording)), key=attrgetter("seconds"), default=None)
-    for outage in filter(None, [longest_outage(recording), of_any_clients]):
+    local = worse_local_outage(recording)
+    for outage in filter(None, [longest_outage(recording), local.outage if local else None]):
         length = length_of(recording, outage)
         if length.bound_f and not length.is_lower_bound and length.upper_bound > 2 * length.own_upper_bound:
             yield f'{outage_text(run, outage)} is wide because few "{length.bound_f}" requests succeeded'

@@ -8,6 +8,7 @@ from chaosctl.recording.files.verdict_document import Rank, Verdict
 from chaosctl.reports.details.anomalies import found_anomalies
 from chaosctl.reports.screen.answer import brief_answer
 from chaosctl.reports.screen.of_run import screen_of
+from chaosctl.reports.wording.metric_names import metric_noun
 from tests.reports.printed import first_screen
 from tests.reports.samples import failed_run
 
@@ -37,7 +38,7 @@ def reasons_of(run):
         return [first_sentence(verdict.why).removeprefix(f"{verdict.cause}: ")]
     failed = [check for check in verdict.checks.values() if check.result is Verdict.FAIL]
     damage = [each.damage for each in found_anomalies(run) if each.check and each.damage]
-    missed = [each.metric for each in verdict.thresholds if each.result is Verdict.FAIL]
+    missed = [metric_noun(each.metric, "") for each in verdict.thresholds if each.result is Verdict.FAIL]
     return [*(first_sentence(check.why) for check in failed), *(each.effect for each in damage)] or missed
 
 
