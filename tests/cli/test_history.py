@@ -195,7 +195,7 @@ def test_a_history_keeps_only_a_small_summary_of_each_run():
 @pytest.mark.thorough
 def test_a_missed_limit_has_the_words_of_the_report_of_its_run():
     run_on(0, TOO_SLOW)
-    sentence = re.search(r"The latency.*?limit of \S+ ms", " ".join(stdout_of("report good").split()))[0]
+    sentence = re.search(r"The [^.]*latency.*?limit of \S+ ms", " ".join(stdout_of("report good").split()))[0]
     assert sentence in " ".join(stdout_of("report --history good").split())
 
 

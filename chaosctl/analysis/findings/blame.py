@@ -78,6 +78,8 @@ class Blame(NamedTuple):
     """The faults that only came first."""
     explains_all: bool = False
     """Whether control runs prove that the failure needs the causes. Only then may a report say "so" or "because"."""
+    needs_no_fault: bool = False
+    """Whether the control run of a pattern has failed in the same way without any fault."""
 
 
 def blame_of(run: StoredRun, check: str = "") -> Blame:
@@ -181,7 +183,7 @@ def _has_erased_losses(recording: Recording, fault: FaultPeriod) -> bool:
 def _blame_by_controls(faults: Faults, results: list[tuple[ControlRun, Verdict | None]]) -> Blame:
     """Sort the faults before a failure by the result that the failed check or threshold has in each control run."""
     if any(control.is_fault_free and result == Verdict.FAIL for control, result in results):
-        return Blame(earlier=faults)
+        return Blame(earlier=faults, needs_no_fault=True)
     passes_without = {control.without for control, result in results if result == Verdict.PASS}
     if causes := tuple(fault for fault in faults if (fault.row.name,) in passes_without):
         return Blame(causes, earlier=_in_order(faults, without=causes), explains_all=True)

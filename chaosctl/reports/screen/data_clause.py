@@ -96,8 +96,7 @@ def _extent_of_loss(recording: Recording) -> str:
         return f", which left the counter {at_least}{shortfall.amount} short"
     if not visibility.may_hide_losses or not visibility.reads_whole_keys:
         return ""
-    is_register = recording.info.data_type != "list-append"
-    vanished = vanished_writes(visibility.reads, is_register=is_register).keys() - visibility.missing_at_end
+    vanished = vanished_writes(visibility.reads).keys() - visibility.missing_at_end
     return f", and perhaps {len(vanished)} more that reads missed" if vanished else ""
 
 

@@ -50,7 +50,10 @@ def clauses_of_missed_limit(run: StoredRun, missed: ThresholdResult) -> list[str
     if missed.is_suspected or run.recording.info.has_real_programs:  # No control run has tested a fault.
         clause = _with_faults_of_its_time(run.recording, missed, clause)
     elif missed is first_missed:  # Control runs judge only that one.
-        clause = with_causes(run.recording, blame_of(run), clause) + _without_faults_remark(run)
+        blame = blame_of(run)
+        clause = with_causes(run.recording, blame, clause)
+        if blame.needs_no_fault:
+            clause += ", which a run without faults misses too"
     if missed.metric == "failover-time" and (leader := returning_leader(run.recording)):
         clause += f"; no other node took over before {leader} was the leader again"
     if missed.metric == "dual-leader-time" and has_idle_stale_leader(run):
@@ -60,11 +63,6 @@ def clauses_of_missed_limit(run: StoredRun, missed: ThresholdResult) -> list[str
     if missed.metric == "downtime":
         return [join_nonempty(", and ", clause, requests_clause(run)), data_clause(run)]
     return [clause, join_nonempty("; ", data_clause(run), clients_clause(run))]
-
-
-def _without_faults_remark(run: StoredRun) -> str:
-    is_missed = any(control.is_fault_free and control.threshold == Verdict.FAIL for control in run.controls)
-    return ", which a run without faults misses too" if is_missed else ""
 
 
 def _with_faults_of_its_time(recording: Recording, missed: ThresholdResult, clause: str) -> str:

@@ -87,7 +87,7 @@ DELETES_PER_FAULT = 2
 OPENING_RECORDS = 6
 """The step without a fault creates so many records twice at once, and takes as many from create to delete."""
 
-LATE_UPDATES = OPENING_RECORDS
+UPDATES_AFTER_DELETE = OPENING_RECORDS
 """So many records get an update just after their delete, in the step without a fault or else beside the first races.
 
 A race finds an update that ignores the delete only if that update happens to arrive last.
@@ -192,7 +192,7 @@ class Records(Workload):
         self.unfinished: Counter[int] = Counter()  # By record: the attempts of writes that may still take effect.
         self.unread: dict[int, None] = {}  # An ordered set: the records written since the last `read_back`.
         self.rejected_step: Invocation | None = None
-        self.late_update_count = 0  # The updates that were sent just after the delete of their record.
+        self.updated_after_delete_count = 0
         self.scripted_writes: defaultdict[int | None, list[Invocation]] = defaultdict(list)  # By value.
         self.due_deletes: Counter[str] = Counter()  # By node.
         self.to_delete: set[int] = set()  # The old records whose delete waits for a read.
@@ -342,7 +342,7 @@ class Records(Workload):
     def update_deleted(self, name: int) -> Iterator[list[Invocation]]:
         """Yield an update that the service has promised to reject, and then a read, unless the delete has failed."""
         if self.is_deleted(name):
-            self.late_update_count += 1
+            self.updated_after_delete_count += 1
             yield [self.update(name)]
             yield [self.read(name)]
 
@@ -613,7 +613,7 @@ class RecordsAroundFaults(AroundFaults):
 
     def __post_init__(self) -> None:
         self._raced: int | None = None  # The record that the last race has deleted.
-        self._after_delete: Iterator[list[Invocation]] = iter(())  # The remaining steps of a late update.
+        self._after_delete: Iterator[list[Invocation]] = iter(())  # The update and the read that remain.
         self._acknowledged_before_fault: list[Invocation] = []
 
     def before_checkpoint(self) -> Iterator[list[Invocation]]:
@@ -629,14 +629,14 @@ class RecordsAroundFaults(AroundFaults):
             yield [workload.list_all()]
 
     def race(self, count: int, random: Random) -> list[Invocation]:
-        return [*self._conflicting_operations(random), *self._step_of_late_update(random)]
+        return [*self._conflicting_operations(random), *self._step_around_delete(random)]
 
-    def _step_of_late_update(self, random: Random) -> list[Invocation]:
+    def _step_around_delete(self, random: Random) -> list[Invocation]:
         """Return the delete of a record, and in the next two calls its update and its read."""
         workload = self.workload
         if step := next(self._after_delete, None):
             return step
-        is_due = workload.options.races_deletes and workload.late_update_count < LATE_UPDATES
+        is_due = workload.options.races_deletes and workload.updated_after_delete_count < UPDATES_AFTER_DELETE
         if is_due and (record := workload.pick(random, self._may_race)):
             self._after_delete = workload.update_deleted(record.name)
             return [workload.delete(record.name)]

@@ -11,7 +11,7 @@ from chaosctl.runner.workloads.parts.around_faults import AroundFaults
 from chaosctl.runner.workloads.parts.probing import Probing
 from chaosctl.runner.workloads.parts.repeated_writes import RepeatedWrites
 from chaosctl.runner.workloads.parts.scripts import Scripts
-from chaosctl.runner.workloads.records import LATE_UPDATES, Records, RecordsOptions
+from chaosctl.runner.workloads.records import UPDATES_AFTER_DELETE, Records, RecordsOptions
 from chaosctl.runner.workloads.workload import Outcome
 
 NODES = ("n1", "n2")
@@ -102,7 +102,7 @@ def test_only_promised_writes_are_repeated_or_race_with_a_delete(seed, retries, 
     referee = Referee(records(races_deletes=races_deletes, **retries), seed).play()
     assert {f for (f, _value), count in referee.attempts.items() if count > 1} == set(retries.get("retried", ()))
     assert (referee.raced_deletes > 0) == races_deletes
-    assert referee.late_updates == LATE_UPDATES * races_deletes
+    assert referee.late_updates == UPDATES_AFTER_DELETE * races_deletes
     assert referee.deleted
     final_reads = {(read.node, read.value[0]) for read in referee.workload.final() if read.f == "read"}
     assert final_reads == {(node, name) for node in NODES for name in referee.created}

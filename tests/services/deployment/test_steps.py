@@ -85,7 +85,7 @@ def run_with_power_cuts(bug, *overrides):
     ],
 )
 def test_a_write_that_is_seen_before_its_sync_is_lost(bug):
-    finished = run_with_power_cuts(bug)
+    finished = run_with_power_cuts(bug, "whole_plan=true")  # An earlier crash may find the bug by luck.
     assert finished.verdict.checks["linearizable"].result == "fail" or skip_at_end(finished.verdict.disturbance)
 
     # That was no luck: chaosctl itself reads the last writes before the crash, and no later write hides their loss.
