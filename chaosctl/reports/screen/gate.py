@@ -9,6 +9,7 @@ from collections.abc import Iterator, Sequence
 
 from chaosctl.analysis.checks import describe_violation
 from chaosctl.analysis.checks.evidence import count_text
+from chaosctl.analysis.facts.run.node_lifetimes import own_exits
 from chaosctl.analysis.findings.gravity import Gravity, gravity_of
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.files.verdict_document import CheckResult, Verdict, VerdictDocument
@@ -88,7 +89,8 @@ def _finding(run: StoredRun, name: str, check: CheckResult, *, is_first: bool) -
     block tells it, and it is often the cause.
     """
     if check.has_exits:
-        return "a node exited unexpectedly"
+        was_only_unready = {event.has_timed_out for event in own_exits(run.recording)} == {True}
+        return "a node did not get ready" if was_only_unready else "a node exited unexpectedly"
     if name == "progress":
         return "the system did not recover"
     claim = as_clause(check.claim)

@@ -229,8 +229,9 @@ def test_a_saved_plan_loads_as_the_same_experiment(keys):
 def test_later_faults_outlast_a_slow_failover_and_quick_restarts_stay_quick():
     finished = run_steps(ELECTION, "slow", ["pause-leader", "isolate-follower", "restart-follower"])
     _, isolation, restart = (fault.end_ns - fault.start_ns for fault in Phases.of(finished.recording).faults)
-    assert restart < 3.6 * NS_PER_S < isolation
-    assert events_of(finished.recording, FaultLengthened)
+    [lengthened] = events_of(finished.recording, FaultLengthened)
+    assert lengthened.failover_ns > NS_PER_S
+    assert restart < 1.9 * lengthened.failover_ns < isolation
 
 
 @pytest.mark.processes
