@@ -7,7 +7,7 @@ from chaosctl.recording.calls import successful_calls
 from chaosctl.recording.event_types.runner import KeptFailing, NotRecovered, StageBegan
 from chaosctl.recording.events import events_of
 from chaosctl.reports.details.limits import largest_gaps
-from tests.conftest import ends_as
+from tests.conftest import ends_as, skip_at_end
 from tests.services.generated.experiment_file import release_file
 from tests.services.generated.habits import Service
 
@@ -50,7 +50,9 @@ def test_a_required_column_fails_once_it_is_migrated_and_all_stages_still_run(on
 def test_a_migration_that_holds_a_lock_misses_a_limit_on_downtime(on_processes):
     limit = 'expect.thresholds=[{ metric = "downtime", fault = "migrate", max = "2s" }]'
     run = on_processes(release_file(TWO_REPLICAS, ADD_COLUMN, "5"), overrides=[limit, "release.rollback=false"])
-    assert ends_as(run.finished.verdict, "fail"), run.why
+    [threshold] = run.finished.verdict.thresholds
+    assert threshold.value > 2
+    assert run.verdict == "fail" or (threshold.is_suspected and skip_at_end(run.finished.verdict.disturbance)), run.why
     assert run.finished.verdict.checks["rolls-out"].result == "pass"
     assert stages_of(run) == ALL_STAGES[:4]
 
