@@ -88,7 +88,7 @@ OPENING_RECORDS = 6
 """The step without a fault creates so many records twice at once, and takes as many from create to delete."""
 
 UPDATES_AFTER_DELETE = OPENING_RECORDS
-"""So many records get an update just after their delete, in the step without a fault or else beside the first races.
+"""So many records get an update just after their delete, in the step without a fault, beside races or beside the load.
 
 A race finds an update that ignores the delete only if that update happens to arrive last.
 """
@@ -193,6 +193,8 @@ class Records(Workload):
         self.unread: dict[int, None] = {}  # An ordered set: the records written since the last `read_back`.
         self.rejected_step: Invocation | None = None
         self.updated_after_delete_count = 0
+        self.last_load_delete: int | None = None  # Its record.
+        self.just_deleted: int | None = None  # The same, once that delete is acknowledged.
         self.scripted_writes: defaultdict[int | None, list[Invocation]] = defaultdict(list)  # By value.
         self.due_deletes: Counter[str] = Counter()  # By node.
         self.to_delete: set[int] = set()  # The old records whose delete waits for a read.
@@ -346,6 +348,19 @@ class Records(Workload):
             yield [self.update(name)]
             yield [self.read(name)]
 
+    def update_just_deleted(self) -> Invocation | None:
+        """Return such an update for the load's last delete, because a run on a fixed schedule has no races.
+
+        An update with a version is left out. At the next holder of the ID, it would cause a conflict for the load.
+        """
+        name, self.just_deleted = self.just_deleted, None
+        if name is None or self.updated_after_delete_count >= UPDATES_AFTER_DELETE:
+            return None
+        if not self.options.races_deletes or "update" in self.options.versioned:
+            return None
+        [update] = next(self.update_deleted(name))  # A later read, or the final one, shows its effect.
+        return update
+
     def take_all_names(self) -> list[int]:
         """Return all records, also the deleted ones, to a caller that reads them in place of the next `read_back`."""
         self.unread.clear()
@@ -424,6 +439,8 @@ class Records(Workload):
             self._observe_write(invocation, outcome)
         elif not may_have_changed:
             self.by_name[name].is_live = True
+        elif outcome.type == "ok" and name == self.last_load_delete:
+            self.just_deleted = name
         if name in self.by_name and may_have_changed and not is_repeated_create:
             self.unread[name] = None
         return None
@@ -683,6 +700,7 @@ class RecordsAroundFaults(AroundFaults):
         workload = self.workload
         self._forget_confirmations()
         self._after_delete = iter(())  # A fault may undo the delete, and the update would then seem to be the cause.
+        workload.just_deleted = None
         is_due = is_start and "delete" in workload.options.sends
         workload.due_deletes = Counter(dict.fromkeys(workload.nodes, DELETES_PER_FAULT) if is_due else ())
         if not workload.options.retried:
@@ -745,8 +763,12 @@ class RecordsRepeatedWrites(RepeatedWrites):
         return workload.begin(invocation)
 
     def twin(self, invocation: Invocation, random: Random) -> Invocation | None:
-        """Return another update with the same version, or else a second attempt of the same write."""
+        """Return the update of a deleted record, a rival with the same version, or a second attempt of the write."""
         workload = self.workload
+        if invocation.f == "delete":
+            workload.last_load_delete = invocation.value[0]
+        if update := workload.update_just_deleted():
+            return update
         has_version = invocation.f == "update" and "update" in workload.options.versioned
         if has_version and not workload.is_deleted(invocation.value[0]) and random.random() < TWIN_SHARE:
             return workload.rival_of(invocation.value)

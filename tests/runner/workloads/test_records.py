@@ -99,13 +99,26 @@ class Referee:
 @pytest.mark.parametrize("retries", [{}, RETRIES], ids=["once", "retried"])
 @pytest.mark.parametrize("races_deletes", [False, True])
 def test_only_promised_writes_are_repeated_or_race_with_a_delete(seed, retries, races_deletes):
-    referee = Referee(records(races_deletes=races_deletes, **retries), seed).play()
+    referee = Referee(records(races_deletes=races_deletes, **retries), seed).play(rounds=900)
     assert {f for (f, _value), count in referee.attempts.items() if count > 1} == set(retries.get("retried", ()))
     assert (referee.raced_deletes > 0) == races_deletes
-    assert referee.late_updates == UPDATES_AFTER_DELETE * races_deletes
+    assert min(referee.late_updates, UPDATES_AFTER_DELETE) == UPDATES_AFTER_DELETE * races_deletes
     assert referee.deleted
     final_reads = {(read.node, read.value[0]) for read in referee.workload.final() if read.f == "read"}
     assert final_reads == {(node, name) for node in NODES for name in referee.created}
+
+
+@pytest.mark.parametrize("races_deletes", [False, True])
+def test_the_load_alone_tests_whether_an_update_brings_a_deleted_record_back(races_deletes):
+    referee = Referee(records(races_deletes=races_deletes), seed=1)
+    workload = referee.workload
+    for _ in range(300):
+        load = workload.next(0, referee.random)
+        referee.send(load)
+        referee.send(workload.part(RepeatedWrites).twin(load, referee.random))
+        while referee.in_flight:
+            referee.end_one()
+    assert referee.late_updates == UPDATES_AFTER_DELETE * races_deletes
 
 
 def test_clients_send_only_what_the_service_has():
