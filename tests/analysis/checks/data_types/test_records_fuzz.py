@@ -90,7 +90,9 @@ def assert_revivals_are_found(ids: str, seeds: range) -> None:
         excused = {record.key for record in unjudged_records(recording)}
         revived = [records[name] for name in service.revived if records[name].delete.outcome == "ok"]
         to_blame = {record.key: keys_to_blame(record, service, recording) for record in revived}
-        assert found <= set().union(*to_blame.values()), seed
+        revived_ids = {record_id for record in revived for record_id in record.creates_by_id}
+        # Late updates of several earlier holders of an ID may each have brought its record back.
+        assert found <= {each.key for each in records.values() if revived_ids & each.creates_by_id.keys()}, seed
         assert all(keys & found for key, keys in to_blame.items() if key not in excused), seed
         found_count += len(found)
     assert found_count > 0
