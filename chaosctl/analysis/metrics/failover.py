@@ -45,7 +45,7 @@ from chaosctl.faults.row import FaultRow
 from chaosctl.recording.event_types.consensus import Suspected, TaskStarted
 from chaosctl.recording.events import events_of
 from chaosctl.recording.files.measurements import MeasuredValue
-from chaosctl.recording.recording import Recording
+from chaosctl.recording.recording import Recording, cached_per_recording
 from chaosctl.recording.spans import subtract_spans
 from chaosctl.support.grouping import repeats_among
 from chaosctl.support.units import END_OF_TIME, NS_PER_S
@@ -156,6 +156,7 @@ def returning_leader(recording: Recording) -> str:
     return after[0] if after and after == before else ""
 
 
+@cached_per_recording
 def _longest_failover(recording: Recording) -> "_Reaction | None":
     return max(_failovers(Observed(recording)), key=lambda each: each.interval.seconds, default=None)
 
