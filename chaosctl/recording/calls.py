@@ -261,6 +261,6 @@ def _with_failed_conflicts(calls: list[Call]) -> list[Call]:
     if not any(call.invoked.version for call in calls):
         return calls
     reads = (RecordRequest(call.invoked, call.last) for call in calls if call.verb == "read")
-    writes = (RecordRequest(call.invoked, call.last) for call in calls if call.verb in ("create", "update", "delete"))
+    writes = [RecordRequest(call.invoked, call.last) for call in calls if call.verb in ("create", "update", "delete")]
     failed = {conflict.invoked.index for conflict in unexplained_conflicts(reads, writes)}
     return [call.as_failed() if call.invoked.index in failed else call for call in calls]

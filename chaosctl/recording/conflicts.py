@@ -10,6 +10,8 @@ Such a write was sent before the conflict's response, and was not known to be do
 We go by that write and not by the read, because a read may be stale. It counts if it was acknowledged, or if a read has
 shown its effect, which covers a proxy's repeat. If it is indeterminate, it counts unless a read after the conflict
 still returns the old value.
+
+Records that had the same ID count as one, because an update that follows a delete may reach the next holder of its ID.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -33,15 +35,18 @@ class RecordRequest(NamedTuple):
 
     @property
     def value(self) -> str:
-        """What it writes or has read, as a text, because a read may return anything. A delete and a miss have None."""
-        return repr(self.last.value[1])
+        """What it writes or has read, as a text, because a read may return anything."""
+        value = self.last.value[1]
+        return f"{self.record} is gone" if value is None else repr(value)
 
 
-def unexplained_conflicts(reads: Iterable[RecordRequest], writes: Iterable[RecordRequest]) -> Iterator[RecordRequest]:
+def unexplained_conflicts(reads: Iterable[RecordRequest], writes: Sequence[RecordRequest]) -> Iterator[RecordRequest]:
     """Yield the writes that were rejected for a version which nothing can have made outdated."""
-    reads_by_record = grouped((read for read in reads if read.last.type == "ok"), lambda read: read.record)
-    for name, own_writes in grouped(writes, lambda write: write.record).items():
-        record = _Record(reads_by_record[name], own_writes)
+    creates = (write for write in reversed(writes) if write.last.f == "create" and write.last.type == "ok")
+    ids = {create.record: create.last.value[2] for create in creates}  # Clients use the first ID of a repeated create.
+    reads_by_id = grouped((read for read in reads if read.last.type == "ok"), lambda read: ids.get(read.record))
+    for record_id, own_writes in grouped(writes, lambda write: ids.get(write.record)).items():
+        record = _Record(reads_by_id[record_id], own_writes)
         for write in own_writes:
             is_conflict = write.last.error_label == CONFLICT
             if is_conflict and write.invoked.version and not record.explains(write, repr(write.invoked.version.value)):
@@ -49,7 +54,7 @@ def unexplained_conflicts(reads: Iterable[RecordRequest], writes: Iterable[Recor
 
 
 class _Record:
-    """The writes of one record that may have taken effect, and what its reads have shown."""
+    """The writes to one ID that may have taken effect, and what its reads have shown."""
 
     def __init__(self, reads: Sequence[RecordRequest], writes: Sequence[RecordRequest]) -> None:
         self._first_read_indexes = {read.value: read.last.index for read in reversed(reads)}

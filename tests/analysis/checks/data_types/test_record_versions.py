@@ -163,7 +163,7 @@ class Run:
 def test_a_correct_store_passes_despite_repeats_timeouts_and_reused_ids(versions, versioned, retries):
     options = {"sends": ("create", "read", "update", "delete"), "versioned": versioned, "races_deletes": True}
     for seed in range(4):
-        run = Run(Store(Random(seed), versions), is_flaky=True, **options, **retries).play()
+        run = Run(Store(Random(seed), versions), is_flaky=True, **options, **retries).play().play()
         assert run.check(CHECK).result == "pass", seed
         for name in ("linearizable", "no-resurrection", "unique-ids", "at-most-once"):
             assert run.check(name).result != "fail", (seed, name)
