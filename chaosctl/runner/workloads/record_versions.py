@@ -25,9 +25,11 @@ class KnownVersions:
     def why_unsendable(self, step: Invocation) -> str:
         """Return why a step of a script has no version to send, or "" if it has one or needs none."""
         name, _value = step.value
-        if step.f in self._senders and name not in self._latest:
-            return f"no read has returned a version of the record of {name}"
-        return ""
+        return "" if self.may_send(step.f, name) else f"no read has returned a version of the record of {name}"
+
+    def may_send(self, f: str, name: int) -> bool:
+        """Return whether such a write to this record has a version to send, or needs none."""
+        return f not in self._senders or name in self._latest
 
     def favors(self, f: str, name: int) -> bool:
         """Return whether clients know no reason for which such a write to this record would meet a conflict."""

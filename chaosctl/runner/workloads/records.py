@@ -87,8 +87,8 @@ DELETES_PER_FAULT = 2
 OPENING_RECORDS = 6
 """The step without a fault creates so many records twice at once, and takes as many from create to delete."""
 
-UPDATES_AFTER_DELETE = OPENING_RECORDS
-"""So many records get an update just after their delete, in the step without a fault, beside races or beside the load.
+UPDATES_AFTER_DELETE = 6
+"""So many records get an update as soon as their delete is acknowledged.
 
 A race finds an update that ignores the delete only if that update happens to arrive last.
 """
@@ -153,6 +153,8 @@ class _Record:
     id: int | str
     is_live: bool = True
     """False while a delete is in flight, and after one that may have taken effect."""
+    is_gone: bool = False
+    """Whether its delete was acknowledged."""
     is_confirmed: bool = False
     """Whether its create or a read has shown that it exists, since a fault last started or ended."""
     sent_updates: list[int] = field(default_factory=list)
@@ -192,13 +194,11 @@ class Records(Workload):
         self.unfinished: Counter[int] = Counter()  # By record: the attempts of writes that may still take effect.
         self.unread: dict[int, None] = {}  # An ordered set: the records written since the last `read_back`.
         self.rejected_step: Invocation | None = None
-        self.updated_after_delete_count = 0
-        self.last_load_delete: int | None = None  # Its record.
-        self.just_deleted: int | None = None  # The same, once that delete is acknowledged.
+        self.updates_after_delete: set[int] = set()  # Their values, unless they have failed without testing anything.
         self.scripted_writes: defaultdict[int | None, list[Invocation]] = defaultdict(list)  # By value.
         self.due_deletes: Counter[str] = Counter()  # By node.
         self.to_delete: set[int] = set()  # The old records whose delete waits for a read.
-        self.asked: set[Key] = set()  # The records with a create or a read that began after the last change of faults.
+        self.epoch = 0  # How many faults have started or ended.
         self.confirmed: list[_Record] = []
         self._fields = ComparedFields()
         self.versions = KnownVersions(self.options.versioned)
@@ -218,8 +218,7 @@ class Records(Workload):
 
     def create(self) -> Invocation:
         value = next(self._values)
-        self.asked.add(value)
-        return self.begin(Invocation("create", [value, value]))
+        return self.begin(Invocation("create", [value, value], epoch=self.epoch))
 
     def create_untouched(self) -> Invocation:
         """Return the create of a record that no write repairs, and that no read of the load brings into a cache."""
@@ -228,8 +227,7 @@ class Records(Workload):
         return create
 
     def read(self, name: Key) -> Invocation:
-        self.asked.add(name)
-        return Invocation("read", [name, None])
+        return Invocation("read", [name, None], epoch=self.epoch)
 
     def update(self, name: int) -> Invocation:
         value = next(self._values)
@@ -334,32 +332,10 @@ class Records(Workload):
             yield [self.update(name), self.update(name)]
             yield self.part(AroundFaults).at_every_node([self.read(name)])
         if "delete" in self.options.sends and self.may_delete(record):
-            may_update = self.options.races_deletes and self.may_update(record)
-            rivals = [self.update(name)] if races_delete and may_update else []
+            may_race = races_delete and self.options.races_deletes and self.may_update(record)
+            rivals = [self.update(name)] if may_race else []
             yield [*rivals, self.delete(name)]
             yield self.part(AroundFaults).at_every_node([self.read(name)])
-            if may_update:
-                yield from self.update_deleted(name)
-
-    def update_deleted(self, name: int) -> Iterator[list[Invocation]]:
-        """Yield an update that the service has promised to reject, and then a read, unless the delete has failed."""
-        if self.is_deleted(name):
-            self.updated_after_delete_count += 1
-            yield [self.update(name)]
-            yield [self.read(name)]
-
-    def update_just_deleted(self) -> Invocation | None:
-        """Return such an update for the load's last delete, because a run on a fixed schedule has no races.
-
-        An update with a version is left out. At the next holder of the ID, it would cause a conflict for the load.
-        """
-        name, self.just_deleted = self.just_deleted, None
-        if name is None or self.updated_after_delete_count >= UPDATES_AFTER_DELETE:
-            return None
-        if not self.options.races_deletes or "update" in self.options.versioned:
-            return None
-        [update] = next(self.update_deleted(name))  # A later read, or the final one, shows its effect.
-        return update
 
     def take_all_names(self) -> list[int]:
         """Return all records, also the deleted ones, to a caller that reads them in place of the next `read_back`."""
@@ -421,14 +397,14 @@ class Records(Workload):
 
     def observe(self, invocation: Invocation, outcome: Outcome) -> Invocation | None:
         if invocation.f == "read" and outcome.type == "ok":
-            self._observe_read(invocation.value[0], outcome.value[1])
+            self._observe_read(invocation, outcome.value[1])
         if outcome.version:
             self.versions.saw_read(invocation.value[0], outcome.version)
         if invocation.f in self.read_only:
             return None
         if invocation is self.rejected_step:  # It has never begun.
             return None
-        name, _value = invocation.value
+        name, value = invocation.value
         # The first attempt of a create has had its read-back, and `follow_up` reads what a repeat may have changed.
         is_repeated_create = invocation.f == "create" and name in self.by_name and name in self.repeated_values
         may_be_repeat = _has_found_nothing(outcome) or self._has_met_conflict(invocation, outcome)  # Of a proxy.
@@ -437,22 +413,24 @@ class Records(Workload):
             self.versions.saw_end(invocation, outcome)
         if invocation.f != "delete":
             self._observe_write(invocation, outcome)
-        elif not may_have_changed:
-            self.by_name[name].is_live = True
-        elif outcome.type == "ok" and name == self.last_load_delete:
-            self.just_deleted = name
+        else:
+            self.by_name[name].is_live = not may_have_changed
+            self.by_name[name].is_gone = outcome.type == "ok"
+        if not may_have_changed:
+            self.updates_after_delete.discard(value)
         if name in self.by_name and may_have_changed and not is_repeated_create:
             self.unread[name] = None
         return None
 
-    def _observe_read(self, name: int, value: object) -> None:
+    def _observe_read(self, read: Invocation, value: object) -> None:
+        name = read.value[0]
         record = self.by_name.get(name)
         if record and (value == name or value in record.sent_updates):
-            self._confirm(record)
+            self._confirm(record, read)
 
-    def _confirm(self, record: _Record) -> None:
-        """Let clients delete a record, unless it must stay untouched."""
-        if record.name in self.asked and not record.is_confirmed and record.name not in self._untouched:
+    def _confirm(self, record: _Record, proof: Invocation) -> None:
+        """Let clients delete a record, unless it must stay untouched, or a fault may have lost it since the proof."""
+        if proof.epoch == self.epoch and not record.is_confirmed and record.name not in self._untouched:
             record.is_confirmed = True
             self.confirmed.append(record)
 
@@ -480,7 +458,7 @@ class Records(Workload):
             self.by_name[name] = _Record(name, id=outcome.value[2])
             if name not in self._untouched:
                 self.records.append(self.by_name[name])
-            self._confirm(self.by_name[name])
+            self._confirm(self.by_name[name], write)
         updates = self.by_name[name].last_updates
         if write.f == "update" and value not in updates:
             updates.append(value)
@@ -582,8 +560,10 @@ class RecordsProbing(Probing):
         return self.workload.write(f, random)
 
     def follow_up(self, invocation: Invocation, node: str) -> Invocation | None:
-        """After a repeat, return a read that shows its effect. Otherwise return a delete or a repeat that is due."""
+        """After a repeat, return a read that shows its effect. Otherwise return a write that is due."""
         workload = self.workload
+        if step := self._step_after_delete(invocation):
+            return step
         if invocation.f in workload.options.retried and invocation.value[1] in workload.repeated_values:
             name, value = invocation.value
             workload.repeated_values.remove(value)
@@ -598,6 +578,21 @@ class RecordsProbing(Probing):
                 workload.repeated_values.add(value)
                 return workload.begin(write)
         return None
+
+    def _step_after_delete(self, served: Invocation) -> Invocation | None:
+        """After a delete, return an update that the service has promised to reject, and after that update a read."""
+        workload = self.workload
+        if served.f == "update" and served.value[1] in workload.updates_after_delete:
+            return workload.read(served.value[0])
+        is_due = workload.options.races_deletes and len(workload.updates_after_delete) < UPDATES_AFTER_DELETE
+        if served.f != "delete" or not is_due:
+            return None
+        name = served.value[0]
+        if not (workload.by_name[name].is_gone and workload.versions.may_send("update", name)):
+            return None
+        update = workload.update(name)
+        workload.updates_after_delete.add(update.value[1])
+        return update
 
     def _step_of_due_delete(self, served: Invocation, node: str) -> Invocation | None:
         """Return the delete of the old record that a read has just found, or else the read of the next one."""
@@ -630,7 +625,6 @@ class RecordsAroundFaults(AroundFaults):
 
     def __post_init__(self) -> None:
         self._raced: int | None = None  # The record that the last race has deleted.
-        self._after_delete: Iterator[list[Invocation]] = iter(())  # The update and the read that remain.
         self._acknowledged_before_fault: list[Invocation] = []
 
     def before_checkpoint(self) -> Iterator[list[Invocation]]:
@@ -646,20 +640,6 @@ class RecordsAroundFaults(AroundFaults):
             yield [workload.list_all()]
 
     def race(self, count: int, random: Random) -> list[Invocation]:
-        return [*self._conflicting_operations(random), *self._step_around_delete(random)]
-
-    def _step_around_delete(self, random: Random) -> list[Invocation]:
-        """Return the delete of a record, and in the next two calls its update and its read."""
-        workload = self.workload
-        if step := next(self._after_delete, None):
-            return step
-        is_due = workload.options.races_deletes and workload.updated_after_delete_count < UPDATES_AFTER_DELETE
-        if is_due and (record := workload.pick(random, self._may_race)):
-            self._after_delete = workload.update_deleted(record.name)
-            return [workload.delete(record.name)]
-        return []
-
-    def _conflicting_operations(self, random: Random) -> list[Invocation]:
         """Return two creates, which may get one ID, or else conflicting operations on one record."""
         workload = self.workload
         if self._raced is not None:  # Read it now. After the next fault, that fault would seem to be the cause.
@@ -699,8 +679,6 @@ class RecordsAroundFaults(AroundFaults):
         """Choose the writes that each node gets again. To the service, that looks as if their responses were lost."""
         workload = self.workload
         self._forget_confirmations()
-        self._after_delete = iter(())  # A fault may undo the delete, and the update would then seem to be the cause.
-        workload.just_deleted = None
         is_due = is_start and "delete" in workload.options.sends
         workload.due_deletes = Counter(dict.fromkeys(workload.nodes, DELETES_PER_FAULT) if is_due else ())
         if not workload.options.retried:
@@ -728,7 +706,7 @@ class RecordsAroundFaults(AroundFaults):
         for record in workload.confirmed:
             record.is_confirmed = False
         workload.confirmed.clear()
-        workload.asked.clear()
+        workload.epoch += 1
         workload.to_delete.clear()
 
     def _writes_to_repeat(self) -> Iterator[Invocation]:
@@ -763,12 +741,8 @@ class RecordsRepeatedWrites(RepeatedWrites):
         return workload.begin(invocation)
 
     def twin(self, invocation: Invocation, random: Random) -> Invocation | None:
-        """Return the update of a deleted record, a rival with the same version, or a second attempt of the write."""
+        """Return a rival with the same version, or a second attempt of the write."""
         workload = self.workload
-        if invocation.f == "delete":
-            workload.last_load_delete = invocation.value[0]
-        if update := workload.update_just_deleted():
-            return update
         has_version = invocation.f == "update" and "update" in workload.options.versioned
         if has_version and not workload.is_deleted(invocation.value[0]) and random.random() < TWIN_SHARE:
             return workload.rival_of(invocation.value)

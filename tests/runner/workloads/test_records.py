@@ -40,7 +40,7 @@ class Referee:
         self.unfinished = Counter()
         self.attempts = Counter()
         self.raced_deletes = 0
-        self.late_updates = 0
+        self.late_updates = []  # Those after a delete, unless they have failed.
 
     def send(self, invocation):
         if invocation is None:
@@ -49,7 +49,7 @@ class Referee:
         assert invocation.f == "create" or name in self.created
         if invocation.f != "read" and name in self.deleted:
             assert invocation.f == "update"
-            self.late_updates += 1
+            self.late_updates.append(invocation)
         if invocation.f == "delete":
             self.raced_deletes += self.unfinished[name] > 0
             self.deleted.add(name)
@@ -71,6 +71,8 @@ class Referee:
             return
         if invocation.f == "delete" and kind == "fail":
             self.deleted.remove(name)
+        if invocation in self.late_updates and kind == "fail":
+            self.late_updates.remove(invocation)
         self.workload.observe(invocation, Outcome(kind, error=["timeout"]))
         if retry := self.workload.part(RepeatedWrites).retry(invocation):
             self.send(replace(retry, retries=retry.retries + 1))
@@ -99,10 +101,10 @@ class Referee:
 @pytest.mark.parametrize("retries", [{}, RETRIES], ids=["once", "retried"])
 @pytest.mark.parametrize("races_deletes", [False, True])
 def test_only_promised_writes_are_repeated_or_race_with_a_delete(seed, retries, races_deletes):
-    referee = Referee(records(races_deletes=races_deletes, **retries), seed).play(rounds=900)
+    referee = Referee(records(races_deletes=races_deletes, **retries), seed).play()
     assert {f for (f, _value), count in referee.attempts.items() if count > 1} == set(retries.get("retried", ()))
     assert (referee.raced_deletes > 0) == races_deletes
-    assert min(referee.late_updates, UPDATES_AFTER_DELETE) == UPDATES_AFTER_DELETE * races_deletes
+    assert len(referee.late_updates) == UPDATES_AFTER_DELETE * races_deletes
     assert referee.deleted
     final_reads = {(read.node, read.value[0]) for read in referee.workload.final() if read.f == "read"}
     assert final_reads == {(node, name) for node in NODES for name in referee.created}
@@ -113,12 +115,22 @@ def test_the_load_alone_tests_whether_an_update_brings_a_deleted_record_back(rac
     referee = Referee(records(races_deletes=races_deletes), seed=1)
     workload = referee.workload
     for _ in range(300):
-        load = workload.next(0, referee.random)
-        referee.send(load)
-        referee.send(workload.part(RepeatedWrites).twin(load, referee.random))
+        referee.send(workload.next(0, referee.random))
         while referee.in_flight:
             referee.end_one()
-    assert referee.late_updates == UPDATES_AFTER_DELETE * races_deletes
+    assert len(referee.late_updates) == UPDATES_AFTER_DELETE * races_deletes
+
+
+@pytest.mark.parametrize("versioned", [(), ("update",)], ids=["plain", "versioned"])
+def test_an_update_after_a_delete_that_met_an_error_is_made_up_for(versioned):
+    workload = records(races_deletes=True, versioned=versioned)
+    for _ in range(2 * UPDATES_AFTER_DELETE):
+        name = acknowledge(workload, workload.create()).value[0]
+        acknowledge(workload, workload.read(name), version=1)
+        update = workload.part(Probing).follow_up(acknowledge(workload, workload.delete(name)), "n1")
+        assert (update.f, update.value[0]) == ("update", name)
+        assert ("version" in workload.request(update)) == bool(versioned)
+        workload.observe(update, Outcome("fail", error=["temporarily-unavailable"], status=503))
 
 
 def test_clients_send_only_what_the_service_has():
@@ -167,6 +179,7 @@ def test_after_a_fault_clients_delete_only_the_records_that_a_read_has_found(see
     early_reads = [workload.read(name) for name in names]
     workload.part(AroundFaults).saw_fault(is_start=True)
     for read in early_reads:
+        workload.read(read.value[0])  # A later one is in flight.
         acknowledge(workload, read)
 
     deleted = set()
