@@ -98,10 +98,12 @@ def _waits(step: VulnerableStep, observed: Observed) -> list[Interval]:
 
 
 def _shows_cost(fault: FaultPeriod, waits: list[Interval], observed: Observed) -> bool:
-    """Return whether a wait was about as long as the fault, or lasted until the fault or an operator ended it."""
+    """Return whether a wait was about as long as the fault, or lasted until the fault or a decision ended it."""
     if any(MUCH_LONGER * _length_ns(wait) >= _length_ns(fault) for wait in waits):
         return True
     if any(fault.start_ns <= each.time <= fault.end_ns for each in events_of(observed.recording, HeuristicDecision)):
+        return True
+    if _has_prolonged_open_wait(fault, waits):
         return True
 
     # Healthy nodes have ordinary waits at any moment, so being open at the end of the fault is not enough.
@@ -109,6 +111,16 @@ def _shows_cost(fault: FaultPeriod, waits: list[Interval], observed: Observed) -
     ordinary = [wait for wait in earlier if not _outlasts_a_fault(wait, observed)]
     ordinary_ns = max(map(_length_ns, ordinary), default=0)
     return any(_outlasts(wait, fault) and _length_ns(wait) > MUCH_LONGER * ordinary_ns for wait in waits)
+
+
+def _has_prolonged_open_wait(fault: FaultPeriod, waits: list[Interval]) -> bool:
+    """Return whether a wait that was open when the fault began took much longer than all earlier ones.
+
+    It can still be far shorter than the fault, if a participant gives up waiting and decides alone.
+    """
+    earlier_ns = [_length_ns(wait) for wait in waits if wait.end_ns <= fault.start_ns]
+    open_ns = [_length_ns(wait) for wait in waits if wait.start_ns <= fault.start_ns < wait.end_ns]
+    return bool(earlier_ns) and max(open_ns, default=0) > MUCH_LONGER * max(earlier_ns)
 
 
 def trigger_for(row: FaultRow, recording: Recording) -> TomlTable | None:

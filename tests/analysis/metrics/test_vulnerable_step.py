@@ -37,6 +37,8 @@ def advice_for(run):
         pytest.param([(5000, 5500)], False, id="half of the fault"),
         pytest.param([(2980, 3000)], True, id="twice an ordinary wait"),
         pytest.param([(2979, 3000)], False, id="more than twice"),
+        pytest.param([(1995, 2045)], False, id="open at the start, and ended by the participant alone"),
+        pytest.param([(1995, 2010)], True, id="open at the start, with its decision under way"),
         pytest.param([(2900, 2999)], True, id="ended before the fault did"),
         pytest.param([(3000, 3100)], True, id="began after the fault"),
         pytest.param([(100, 200), (2900, 3000)], True, id="ordinary waits are as long"),
