@@ -18,7 +18,7 @@ from chaosctl.analysis.facts.records.records import RecordHistory
 from chaosctl.analysis.facts.records.unreadable_records import unreadable_records
 from chaosctl.analysis.facts.requests.drains import drains_of
 from chaosctl.analysis.facts.requests.error_responses import is_error_response
-from chaosctl.analysis.metrics.demand import Slice
+from chaosctl.analysis.metrics.demand import Slice, demand_of
 from chaosctl.analysis.metrics.outages import outages_of, parts_within
 from chaosctl.recording.calls import workload_calls
 from chaosctl.recording.event_types.runner import StageBegan
@@ -38,6 +38,8 @@ def stage_table_of(run: StoredRun) -> ValueTable | None:
     starts_ns = [stage.time for stage in stages]
     spans = list(zip(starts_ns, [*starts_ns[1:], END_OF_TIME], strict=True))
     cell_by_row: dict[str, Callable[[StoredRun, Span], str]] = {"errors": _errors}
+    if any(_failed_requests(run, span) != "0" for span in spans if _errors(run, span) == "0"):
+        cell_by_row["failed"] = _failed_requests  # The zeros would seem to deny the count in the answer.
     if unreadable_records(run.recording):
         cell_by_row["unreadable"] = _unreadable
     cell_by_row |= {"dropped": _dropped_requests, "downtime (s)": _downtime}
@@ -54,6 +56,12 @@ def _errors(run: StoredRun, span: Span) -> str:
     """Count the error responses to the load. chaosctl repeats its own requests, so they would inflate the count."""
     calls = [call for call in workload_calls(run.recording) if _is_within(call.ended_ns, span)]
     return str(sum(is_error_response(call.last) for call in calls)) if calls else NO_VALUE
+
+
+def _failed_requests(run: StoredRun, span: Span) -> str:
+    """Count all failed requests of the load, also those that timed out or lost their connection."""
+    calls = [call for call in demand_of(run.recording).calls if _is_within(call.ended_ns, span)]
+    return str(sum(not call.is_in_time for call in calls)) if calls else NO_VALUE
 
 
 def _unreadable(run: StoredRun, span: Span) -> str:
