@@ -11,9 +11,10 @@ It tells both, because neither implies the other: requests can wait out an outag
 """
 
 from chaosctl.analysis.facts.requests.drains import drains_of
-from chaosctl.analysis.facts.run.phases import BEFORE, FAULTS, Phases
+from chaosctl.analysis.facts.run.phases import BEFORE, FAULTS, MINORITY, Phases
 from chaosctl.analysis.facts.run.stages import is_release
 from chaosctl.analysis.facts.run.steps import recorded_steps
+from chaosctl.analysis.findings.losses import active_faults
 from chaosctl.analysis.findings.shown_outages import (
     ListedOutage,
     counted_outages,
@@ -200,7 +201,7 @@ def _system_outage_clause(run: StoredRun) -> str:
         return _two_outages_clause(run, longest, local)
     if longest:
         when = _after_fault_phrase(recording, longest) or _which_fault_phrase(run, longest)
-        return f"{_longest_outage_clause(run)}{when}"
+        return _longest_outage_clause(run, when)
     if local:
         when = _which_fault_phrase(run, local.outage) + _moved_remark(recording, local)
         return f"{downtime_subject(recording)} stayed up, but {_local_outage_clause(run, local)}{when}"
@@ -209,32 +210,40 @@ def _system_outage_clause(run: StoredRun) -> str:
 
 def _moved_remark(recording: Recording, local: ListedOutage) -> str:
     """Explain an outage that is shorter than its fault, because another node than the clients' own has ended it."""
+    if local.recovered_ns is None or not _is_cause_still_active(recording, local.outage, local.recovered_ns):
+        return ""
     ending = (call for call in calls_of(recording) if call.ended_ns == local.recovered_ns and call.home in local.homes)
     nodes = {call.node for call in ending}
     has_moved = bool(nodes) and nodes.isdisjoint(local.homes) and set(local.homes) <= set(recording.info.nodes)
-    return f" until they moved to {name_nodes(sorted(nodes))}" if has_moved else ""
+    who = "its clients" if is_of_minority(recording, local.outage) else "they"
+    return f" until {who} moved to {name_nodes(sorted(nodes))}" if has_moved else ""
 
 
-def _longest_outage_clause(run: StoredRun) -> str:
+def _is_cause_still_active(recording: Recording, outage: OutageEstimate, time_ns: int) -> bool:
+    return any(fault.start_ns <= outage.cause_ns for fault in active_faults(recording, time_ns, time_ns))
+
+
+def _longest_outage_clause(run: StoredRun, when: str = "") -> str:
+    """`when` is a phrase of time that is about this outage alone."""
     kinds = kinds_down_longest(run.recording)
     kind = f"for {kinds_text(kinds)} requests, " if kinds else ""
-    return f"{kind}{downtime_subject(run.recording)} was down for {_length_of_longest_outage(run)}"
+    return f"{kind}{downtime_subject(run.recording)} was down for {_length_of_longest_outage(run, when)}"
 
 
 def _two_outages_clause(run: StoredRun, longest: OutageEstimate, local: ListedOutage) -> str:
     """Return both outages. A single phrase of time at the end is about both."""
     recording = run.recording
-    clause, local_clause = _longest_outage_clause(run), _local_outage_clause(run, local)
+    local_clause = _local_outage_clause(run, local)
     local_when = _which_fault_phrase(run, local.outage)
     if late := _after_fault_phrase(recording, longest):  # In this order, the phrase cannot seem to be about both.
-        return f"{local_clause}{local_when}, and {clause}{late}"
+        return f"{local_clause}{local_when}, and {_longest_outage_clause(run, late)}"
 
     if local.kinds in ([], kinds_down_longest(recording)):
         local_clause = f"{_victims_of(recording, local)} for {outage_text(run, local.outage)}"
     when = _which_fault_phrase(run, longest)
     if when in ("", local_when):
-        return f"{clause}, and {local_clause}{when}"
-    return f"{clause}{when}, and {local_clause}{local_when}"
+        return f"{_longest_outage_clause(run)}, and {local_clause}{when}"
+    return f"{_longest_outage_clause(run, when)}, and {local_clause}{local_when}"
 
 
 def _outage_of_worst_region(run: StoredRun) -> ListedOutage | None:
@@ -277,9 +286,10 @@ def _local_outage_clause(run: StoredRun, local: ListedOutage) -> str:
 
 
 def _victims_of(recording: Recording, local: ListedOutage) -> str:
-    if is_of_minority(recording, local.outage):
-        return "the minority"
     homes = [home for home in (*recording.info.nodes, *recording.info.regions) if home in local.homes]
+    if is_of_minority(recording, local.outage):
+        minorities = {side.homes for side in Phases.of(recording).sides if side.name == MINORITY}
+        return f"the minority ({name_nodes(homes)})" if homes and len(minorities) > 1 else "the minority"
     return f"the clients of {name_nodes(homes)}"
 
 
@@ -307,19 +317,25 @@ def _downtime_text(run: StoredRun) -> str:
     return measured_text(run, "downtime", overall_value(run, "downtime"))
 
 
-def _length_of_longest_outage(run: StoredRun) -> str:
-    """Return "0.2 s", or "0.2 s in the longest of 3 outages"."""
+def _length_of_longest_outage(run: StoredRun, when: str) -> str:
+    """Return "0.2 s", "0.2 s in the longest of 3 outages" or "0.2 s during the pause (the longest of 3 outages)"."""
     count = len(counted_outages(run.recording))
-    which = _step_of_longest_outage(run.recording) or (f"in the longest of {count} outages" if count > 1 else "")
-    return join_nonempty(" ", _downtime_text(run), which, _forced_downtime_remark(run.recording))
+    which = _step_of_longest_outage(run.recording)
+    if not which and count > 1:
+        which = f"(the longest of {count} outages)" if when else f"in the longest of {count} outages"
+    return join_nonempty(" ", _downtime_text(run) + when, which, _forced_downtime_remark(run.recording))
 
 
 def _forced_downtime_remark(recording: Recording) -> str:
     """Return the words that reconcile the downtime with a longer gap in the strip, such as the only node's pause."""
-    forced_s = sum(outage.seconds for outage in outages_of(recording).notable_while_held())
+    forced = outages_of(recording).notable_while_held()
+    forced_s = sum(outage.seconds for outage in forced)
     if not forced_s:
         return ""
-    return f"(plus {duration_words(forced_s, digits=2)} in which chaosctl kept it down)"
+    duration = duration_words(forced_s, digits=2)
+    if len(forced) > 1:  # Their sum must not seem to belong to the one outage.
+        return f"(in the whole run, chaosctl itself kept it down for another {duration})"
+    return f"(plus {duration} in which chaosctl kept it down)"
 
 
 def _step_of_longest_outage(recording: Recording) -> str:
