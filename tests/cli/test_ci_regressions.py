@@ -64,10 +64,14 @@ def run_job(project, option):
     output = job.stdout + job.stderr
     if re.search(r"the\s+power\s+cut:(?!\s+no\s+node)", output):
         pytest.skip("this machine cannot cut the power of a disk")
-    if job.returncode == 4 and re.search(r"machine\s+was|idle\s+machine", output):
+    skip_if_undecided(job.returncode, output)
+    return job.returncode, output
+
+
+def skip_if_undecided(exit_code, output):
+    if exit_code == 4 and re.search(r"machine\s+was|idle\s+machine", output):
         assert machine.was_busy(), f"chaosctl blames a machine that was idle.\n{output}"
         pytest.skip("the machine was busy")
-    return job.returncode, output
 
 
 @pytest.fixture(scope="module")
@@ -113,6 +117,7 @@ def test_without_root_and_fuse_the_job_says_that_it_has_not_cut_the_power(tmp_pa
     monkeypatch.setattr("os.geteuid", lambda: 1000)
     monkeypatch.setattr("chaosctl.services.disk.power_cut.find_program", lambda _name: "")
     job = CliRunner().invoke(app, "run chaos")
+    skip_if_undecided(job.exit_code, job.output)
     assert re.search(r"the\s+power\s+cut:.*fuse3", job.output, re.DOTALL), job.output
 
 
