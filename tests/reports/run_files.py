@@ -3,6 +3,7 @@
 import gzip
 import json
 import re
+from collections import Counter
 
 import pytest
 
@@ -29,6 +30,14 @@ FAULT_WORDS = {
     "disconnect": "connections",
 }
 """What the first line of a fault says, if that is not the name of its kind."""
+
+
+def kinds_nearly_down(calls, start, end):
+    """Return the kinds of which a few requests succeeded while another kind had no success. They did not stay up."""
+    during = [call for call in calls if start <= call["time"] < end]
+    sent = Counter(call["f"] for call in during)
+    served = Counter(call["f"] for call in during if call.get("is_in_time") and call["end"] < end)
+    return {f for f in served if 2 * served[f] <= sent[f]} if sent.keys() - served.keys() else set()
 
 
 class Files:
@@ -144,10 +153,12 @@ class Files:
         if length is None:
             assert time in [call["end"] for call in calls if call.get("is_in_time")]
             return
-        # A response to an earlier request may still arrive in an outage.
-        answers = [call["end"] for call in calls if call.get("is_in_time") and call["time"] >= time]
         low, high = (seconds * 1000 * MS for seconds in range_of(length))
         rounding_ns = 5 * MS  # The length is shown in hundredths of a second.
+        nearly_down = kinds_nearly_down(calls, time, time + low - rounding_ns)
+        calls = [call for call in calls if call["f"] not in nearly_down]
+        # A response to an earlier request may still arrive in an outage.
+        answers = [call["end"] for call in calls if call.get("is_in_time") and call["time"] >= time]
         next_answer = min((answer for answer in answers if answer > time), default=self.info["end_ns"])
         assert low <= next_answer - time + rounding_ns, "no answer interrupts it"
         assert any(call["due"] <= time <= call["end"] for call in calls), "it begins with a client that asks"
