@@ -14,7 +14,6 @@ from chaosctl.analysis.facts.requests.drains import drains_of
 from chaosctl.analysis.facts.run.phases import BEFORE, FAULTS, MINORITY, Phases
 from chaosctl.analysis.facts.run.stages import is_release
 from chaosctl.analysis.facts.run.steps import recorded_steps
-from chaosctl.analysis.findings.losses import active_faults
 from chaosctl.analysis.findings.shown_outages import (
     ListedOutage,
     counted_outages,
@@ -210,17 +209,14 @@ def _system_outage_clause(run: StoredRun) -> str:
 
 def _moved_remark(recording: Recording, local: ListedOutage) -> str:
     """Explain an outage that is shorter than its fault, because another node than the clients' own has ended it."""
-    if local.recovered_ns is None or not _is_cause_still_active(recording, local.outage, local.recovered_ns):
+    cause = only_fault_during(recording, local.outage)
+    if cause is None or local.recovered_ns is None or local.recovered_ns > cause.end_ns:
         return ""
     ending = (call for call in calls_of(recording) if call.ended_ns == local.recovered_ns and call.home in local.homes)
     nodes = {call.node for call in ending}
     has_moved = bool(nodes) and nodes.isdisjoint(local.homes) and set(local.homes) <= set(recording.info.nodes)
     who = "its clients" if is_of_minority(recording, local.outage) else "they"
     return f" until {who} moved to {name_nodes(sorted(nodes))}" if has_moved else ""
-
-
-def _is_cause_still_active(recording: Recording, outage: OutageEstimate, time_ns: int) -> bool:
-    return any(fault.start_ns <= outage.cause_ns for fault in active_faults(recording, time_ns, time_ns))
 
 
 def _longest_outage_clause(run: StoredRun, when: str = "") -> str:

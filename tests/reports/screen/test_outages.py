@@ -14,12 +14,13 @@ def partition(node, at_s, duration_s):
     return f'{{ kind = "partition", groups = [["{node}"], ["rest"]], at = "{at_s}s", duration = "{duration_s}s" }}'
 
 
-def test_a_failover_gets_no_credit_for_an_outage_that_ended_with_its_partition(simulated):
+@pytest.mark.parametrize("background", ["", '{ kind = "delay", latency = "1ms", at = "0s", duration = "6s" }'])
+def test_a_failover_gets_no_credit_for_an_outage_that_ended_with_its_partition(simulated, background):
     run = simulated(f"""
         seed = 7
         duration = "6s"
         system.pattern = "paxos"
-        faults = [{partition("n3", 0, 2)}, {partition("n1", 2, 3)}]
+        faults = [{partition("n3", 0, 2)}, {partition("n1", 2, 3)}, {background}]
     """)
     clause = outage_clause(run)
     assert "moved" not in clause
