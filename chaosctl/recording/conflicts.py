@@ -11,7 +11,8 @@ We go by that write and not by the read, because a read may be stale. It counts 
 shown its effect, which covers a proxy's repeat. If it is indeterminate, it counts unless a read after the conflict
 still returns the old value.
 
-Records that had the same ID count as one, because an update that follows a delete may reach the next holder of its ID.
+An update of another record with the same ID counts too if it ended after that record's delete was sent, because it may
+have reached the next holder of the ID. No other write of another record counts, or it would excuse a part of an outage.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -60,6 +61,8 @@ class _Record:
         self._first_read_indexes = {read.value: read.last.index for read in reversed(reads)}
         self._last_read_indexes = {read.value: read.invoked.index for read in reads}
         self._attempts = grouped(writes, lambda write: write.value)
+        deletes = (write for write in writes if write.last.f == "delete")
+        self._delete_indexes = {delete.record: delete.invoked.index for delete in deletes}
         self._possible = [write for write in writes if write.last.type != "fail" or self._has_taken_effect(write)]
 
     def explains(self, conflict: RecordRequest, base: str) -> bool:
@@ -70,11 +73,17 @@ class _Record:
         for write in self._possible:
             if write.invoked.index > conflict.last.index:
                 break
+            if write.record != conflict.record and not self._is_late_update(write):
+                continue
             is_earlier = self._effect_index(write) < since_index
             is_origin = origins == [write]  # Of several attempts, each may have given the same value a new version.
             if not (is_earlier or is_origin) and (self._has_taken_effect(write) or not is_base_read_later):
                 return True
         return False
+
+    def _is_late_update(self, write: RecordRequest) -> bool:
+        end_index = END_OF_TIME if write.last.type == "info" else write.last.index
+        return write.last.f == "update" and end_index > self._delete_indexes.get(write.record, END_OF_TIME)
 
     def _effect_index(self, write: RecordRequest) -> int:
         """Return the row by which a write has taken effect, as its response or the first read of its value shows."""

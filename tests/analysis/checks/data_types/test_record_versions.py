@@ -195,6 +195,16 @@ def test_a_conflict_is_a_failed_request_if_its_version_was_current(seed):
     assert sum(not call.is_in_time for call in in_outage) > len(in_outage) / 2
 
 
+@pytest.mark.parametrize("seed", range(3))
+def test_the_delete_of_an_earlier_holder_of_an_id_excuses_no_conflict(seed):
+    run = Run(Store(Random(seed)), sends=("create", "read", "update", "delete")).play()
+    outage_index = len(run.rows)
+    run.store.rejects_updates = True
+    in_outage = [call for call in run.play().conflicts() if call.invoked.index >= outage_index]
+    current = {values[-1] for values in run.store.records.values()}
+    assert {call.has_result for call in in_outage if call.invoked.version.value in current} == {False}
+
+
 def test_reads_from_a_replica_that_lags_lose_no_update():
     assert {Run(Store(Random(seed), lags=True)).play().check(CHECK).result for seed in range(5)} == {"pass"}
 
