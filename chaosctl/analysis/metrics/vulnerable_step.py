@@ -98,7 +98,7 @@ def _waits(step: VulnerableStep, observed: Observed) -> list[Interval]:
 
 
 def _shows_cost(fault: FaultPeriod, waits: list[Interval], observed: Observed) -> bool:
-    """Return whether a wait was about as long as the fault, or lasted until the fault or a decision ended it."""
+    """Return whether a wait was about as long as the fault, was prolonged by it, or was ended by an operator."""
     if any(MUCH_LONGER * _length_ns(wait) >= _length_ns(fault) for wait in waits):
         return True
     if any(fault.start_ns <= each.time <= fault.end_ns for each in events_of(observed.recording, HeuristicDecision)):
