@@ -159,16 +159,18 @@ def test_a_current_counter_counts_from_its_initial_value(initial, read, valid):
 
 
 @pytest.mark.parametrize(
-    ("text", "shares_database", "is_called_lost"),
+    ("text", "info", "is_called_lost"),
     [
-        ("w1 r1 r1@n2 w2 R1 R1@n2", True, False),  # Both replicas may have cached 1.
-        ("w1 r1 r1@n2 w2 R1 R1@n2", False, True),
-        ("w1 r1 w2 R1 R1@n2", True, True),  # n2 has asked the database.
-        ("w1 r r@n2 R R@n2", True, True),
+        ("w1 r1 r1@n2 w2 R1 R1@n2", {"shares_database": True}, False),  # Both replicas may have cached 1.
+        ("w1 r1 r1@n2 w2 R1 R1@n2", {}, True),
+        ("w1 r1 w2 R1 R1@n2", {"shares_database": True}, True),  # n2 has asked the database.
+        ("w1 r r@n2 R R@n2", {"shares_database": True}, True),
+        ("w1 r1 w2 R1", {"subject_kind": "service"}, False),  # Its own file may have the 2.
+        ("w1 r1 w2 R1", {"subject_kind": "service", "peers": ("n1", "n2", "n3")}, True),
     ],
 )
-def test_writes_that_stale_caches_may_hide_fail_but_are_not_called_lost(text, shares_database, is_called_lost):
-    recording = parse_store_history(text, workload="key-value", shares_database=shares_database)
+def test_writes_that_stale_caches_may_hide_fail_but_are_not_called_lost(text, info, is_called_lost):
+    recording = parse_store_history(text, workload="key-value", **info)
     for row in recording.operations:
         row.time += 10 * NS_PER_S * row.final
     result = judge_check("durability", recording)

@@ -92,12 +92,14 @@ def are_misses_corrupt(reads: Iterable[Read]) -> bool:
 
 
 def may_be_hidden_by_cache(recording: Recording, visibility: Visibility) -> bool:
-    """Return whether the database of a service may have all the lost writes, behind stale caches of its replicas.
+    """Return whether the database or the files of a service may have all the lost writes, behind stale caches.
 
     Clients read only through the replicas, so they cannot tell. It is possible if each final read that misses a write
     repeats what its node has returned or written before, and likely if writes go missing even after the last fault.
     """
-    if not recording.info.service.shares_database or visibility.is_guess or not visibility.reads_whole_keys:
+    info = recording.info
+    has_one_copy = info.service.shares_database or (info.subject_kind == "service" and not info.service.peers)
+    if not has_one_copy or visibility.is_guess or not visibility.reads_whole_keys:
         return False
     faults_end_ns = Phases.of(recording).faults_end_ns or 0
     if not any(write.call.sent_ns >= faults_end_ns for write in visibility.lost):
