@@ -7,8 +7,9 @@ request that is dropped at SIGTERM, or that meets the lock of a running migratio
     its streak of errors                    |---------------------------------------|
 
 One streak of `MIN_ERRORS` that lasts for `MIN_STREAK_NS` is the proof. A status such as 503, a closed connection, and
-any error of a cluster, which may be electing a leader, can also mean that the whole node is unavailable. Such a streak
-is a proof only if the node has served other records between its errors.
+any error of a cluster, which may be electing a leader, can also mean that the whole node is unavailable or over its
+rate limit. Such a streak is a proof only if, between its errors, the node has served other records, and has failed none
+that it served later.
 
 Once a node has a proof, each record that has failed there twice in a row counts as unreadable too.
 """
@@ -90,7 +91,14 @@ def _unreadable(recording: Recording, reads: list[RecordRead]) -> dict[RecordHis
     """Return the records that are unreadable by the reads of one node in one quiet span."""
     successes = [read.call.last.index for read in reads if read.call.has_result]
     streaks = list(_streaks(recording, reads))
-    proofs = [(record, errors) for record, errors in streaks if _is_proof(recording, errors, successes)]
+    last_successes = {read.record: read.call.last.index for read in reads if read.call.has_result}
+    transient_errors = sorted(
+        call.last.index
+        for record, errors in streaks
+        for call in errors
+        if call.last.index < last_successes.get(record, 0)
+    )
+    proofs = [streak for streak in streaks if _is_proof(recording, streak[1], successes, transient_errors)]
     if not proofs:
         return {}
     proofs.sort(key=lambda proof: proof[1][0].ended_ns)
@@ -112,17 +120,22 @@ def _streaks(recording: Recording, reads: list[RecordRead]) -> Iterator[tuple[Re
     yield from open_streaks.items()
 
 
-def _is_proof(recording: Recording, errors: list[Call], successes: list[int]) -> bool:
-    """`successes` are the sorted indexes of the reads that the same node has served."""
+def _is_proof(recording: Recording, errors: list[Call], successes: list[int], transient_errors: list[int]) -> bool:
+    """The sorted indexes are those of the same node: its successes, and its errors for records that it served later."""
     if not recording.info.service.peers:
         plain = [call for call in errors if is_error_response(call.last) and call.last.status not in TEMPORARY_STATUSES]
         if _is_lasting(plain):
             return True
-    after_success = []
-    for earlier, later in pairwise(errors):
-        if bisect_right(successes, earlier.last.index) < bisect_right(successes, later.invoked.index):
-            after_success.append(later)
-    return _is_lasting(after_success)
+    while_available = [
+        later
+        for earlier, later in pairwise(errors)
+        if _is_any_between(successes, earlier, later) and not _is_any_between(transient_errors, earlier, later)
+    ]
+    return _is_lasting(while_available)
+
+
+def _is_any_between(indexes: list[int], earlier: Call, later: Call) -> bool:
+    return bisect_right(indexes, earlier.last.index) < bisect_right(indexes, later.invoked.index)
 
 
 def _is_lasting(errors: list[Call]) -> bool:

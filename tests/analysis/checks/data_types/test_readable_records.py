@@ -77,6 +77,25 @@ def test_a_sign_of_unavailability_counts_only_while_other_records_are_served(out
     assert result_of(keep_reading(run, OLD_RECORDS, "ok")) == "fail"
 
 
+@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.parametrize(("has_bad_record", "result"), [(False, "pass"), (True, "fail")])
+def test_a_rate_limit_of_503_makes_no_record_unreadable_and_hides_none(seed, has_bad_record, result):
+    """Each round reads a record that was served, and then all that were not. The limit admits only the first few."""
+    random, run = Random(seed), upgraded()
+    unread = list(range(10, random.randint(45, 60)))
+    for record in unread:
+        run.call("create", 1500 + record, 1500.5 + record, value=[record, record], result=[record, record, record])
+    bad_record = random.choice(unread) if has_bad_record else None
+    for round_ms in range(2000, 12_000, 300):
+        admitted_count = random.randint(3, 5)
+        for place, record in enumerate([1, *unread]):
+            is_served = place < admitted_count and record != bad_record
+            read(run, record, round_ms + 2 * place, "ok" if is_served else "fail:crash", status=0 if is_served else 503)
+            if is_served and record in unread:
+                unread.remove(record)
+    assert result_of(run) == result
+
+
 def test_errors_during_a_migration_are_no_proof_but_those_after_it_are():
     run = action(upgraded(), "migrate", 1900, 5000, is_upgrade=False)
     assert result_of(keep_reading(run, OLD_RECORDS, status=500)) == "pass"
