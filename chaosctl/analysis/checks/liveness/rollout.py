@@ -5,7 +5,7 @@ from chaosctl.analysis.checks.evidence import operation_evidence, timed_evidence
 from chaosctl.analysis.checks.liveness.failing_requests import FailingRequests, failing_requests
 from chaosctl.analysis.facts.run.stages import stage_at, version_at
 from chaosctl.analysis.findings.advice import MAX_ERROR_CHARS, longer_run_advice
-from chaosctl.analysis.findings.result import CheckResult, Evidence, passed, untested, violated
+from chaosctl.analysis.findings.result import CheckResult, Evidence, Reason, passed, untested, violated
 from chaosctl.analysis.findings.slow_recovery import delay_by_machine, suspected_for_delay
 from chaosctl.recording.event_types.runner import (
     Exited,
@@ -35,8 +35,13 @@ class RollsOut(Check):
       stage. The limit is twice that ratio, plus the errors that the n requests of the first stage can have missed by
       chance: 3/n, but at most 5 %. If chance can explain the excess, the result is unknown, and a longer `duration`
       decides.
+    - Over the whole run, the new version has far more server errors than the old one, by the same limit.
+    - In a stage, the new version responds with 502, 503 or 504 far more often than the old one does at its worst. The
+      result is unknown if a busy machine can be the cause, or if the old version did not serve in that stage or later,
+      since each stage asks more of a rate limit.
 
-    Silence, and the statuses 429, 502, 503 and 504, are left to `progress` and count as downtime.
+    The last three do not apply to a cluster, which may respond with errors while it elects a leader. Such errors,
+    silence and the status 429 are left to `progress`, and count as downtime.
     """
 
     violation = "a stage of the release broke"
@@ -54,16 +59,15 @@ class RollsOut(Check):
         if not recording.complete:
             return untested("The recording is incomplete, so this check has no result.")
         if suspects := failing_requests(recording):
-            suspect = suspects[0]
-            why = f"{_claim_about(suspect, recording)}, which may be chance."
-            return untested(why, _first_error(suspect)).with_advice(longer_run_advice(recording))
+            return _report_suspect(suspects[0], recording)
         return passed("Each version started, and none kept failing.", stages=len(stages))
 
 
 def _find_failing_requests(recording: Recording) -> CheckResult | None:
     """Find the first stage in which a part of the requests failed, unless a replica had kept failing by then."""
-    failing = next((each for each in failing_requests(recording) if each.is_proven), None)
-    if failing is None or any(event.time < failing.span[1] for event in events_of(recording, KeptFailing)):
+    proven = (each for each in failing_requests(recording) if not each.doubt and not _delay_behind(each, recording))
+    failing = next(proven, None)
+    if failing is None or any(event.time < failing.requests.span[1] for event in events_of(recording, KeptFailing)):
         return None
     first = failing.errors[0]
     error = shorten_prose(first.last.error_description, MAX_ERROR_CHARS)
@@ -71,10 +75,28 @@ def _find_failing_requests(recording: Recording) -> CheckResult | None:
     return finding.with_detail(as_sentence(f"{first.node} responded with {error}"))
 
 
+def _report_suspect(suspect: FailingRequests, recording: Recording) -> CheckResult:
+    claim, evidence = _claim_about(suspect, recording), _first_error(suspect)
+    if delay := _delay_behind(suspect, recording):
+        return suspected_for_delay(untested(f"{claim}.", evidence), delay)
+    finding = untested(f"{claim}, which may be {suspect.doubt}.", evidence)
+    if suspect.doubt == "chance":
+        return finding.with_advice(longer_run_advice(recording))
+    return finding.with_advice("Raise that limit for the test, or allow the rollback, which tests the old version too.")
+
+
+def _delay_behind(failing: FailingRequests, recording: Recording) -> Reason | None:
+    """Describe how a busy machine may have made a version shed its load. It excuses no other error."""
+    return delay_by_machine(recording, failing.requests.span) if failing.is_unavailability else None
+
+
 def _claim_about(failing: FailingRequests, recording: Recording) -> str:
-    first = failing.errors[0]
-    amount = f"{len(failing.errors)} of {failing.request_count} {first.kind} requests"
-    return f'The {failing.version} version failed {amount} in the stage "{stage_at(recording, first.ended_ns)}"'
+    requests = failing.requests
+    noun = f"{requests.kind} requests" if requests.kind else "requests"
+    claim = f"The {requests.version} version failed {len(failing.errors)} of {len(requests.calls)} {noun}"
+    if requests.is_whole_run:
+        return claim
+    return f'{claim} in the stage "{stage_at(recording, failing.errors[0].ended_ns)}"'
 
 
 def _first_error(failing: FailingRequests) -> Evidence:

@@ -48,7 +48,7 @@ def result_with_errors(f, count, usual_errors, errors, status=500):
         (30, 0, 2, 500, "unknown"),
         (30, 0, 1, 500, "pass"),
         (30, 8, 10, 500, "pass"),
-        (30, 0, 30, 503, "pass"),
+        (30, 0, 30, 429, "pass"),
     ],
 )
 def test_a_release_fails_if_far_more_requests_fail_than_before(f, count, usual_errors, errors, status, result):
@@ -67,3 +67,58 @@ def test_random_errors_seldom_give_a_short_release_the_wrong_result(usual_ratio,
 
     results = [result_with_errors("write", 30, draw(usual_ratio), draw(ratio)) for _ in range(40)]
     assert results.count(wrong_result) <= 1
+
+
+def result_with_unavailability(error_counts, events=""):
+    """Return the result for 60 requests in each of the stages old, new and rolled back, of which so many get a 503."""
+    run = RecordingBuilder(f"@1000 {UPGRADE}; !n1/1 ready", nodes=1, workload="register")
+    run.fault(1000, 1200, kind="operator", keys={"command": "upgrade", "target": "n1"}, targets=["n1"])
+    run.events(events)
+    if len(error_counts) == 3:
+        run.events(f"@3000 {ROLLBACK}; !n1/2 ready")
+        run.fault(3000, 3200, kind="operator", keys={"command": "rollback", "target": "n1"}, targets=["n1"])
+    for from_ms, error_count in zip((100, 2000, 4000), error_counts, strict=False):
+        run.calls(error_count, "info:crash", from_ms=from_ms, status=503)
+        run.calls(60 - error_count, from_ms=from_ms + error_count)
+    return run.check("rolls-out").result
+
+
+@pytest.mark.parametrize(
+    ("error_counts", "result"),
+    [
+        ((0, 18, 0), "fail"),
+        ((0, 5, 0), "unknown"),
+        ((0, 18, 25), "pass"),  # Each stage asks more of a rate limit.
+        ((0, 18), "unknown"),  # Without a rollback, nothing shows whether the old version has that limit too.
+        ((15, 18), "pass"),
+    ],
+)
+def test_a_new_version_may_not_be_unavailable_far_more_often_than_the_old_one(error_counts, result):
+    assert result_with_unavailability(error_counts) == result
+
+
+def test_a_version_that_sheds_load_on_a_busy_machine_does_not_fail():
+    wait = "@2900 !n1/1 waited_for_cpu length_ns=1000000000 waited_ns=500000000"
+    assert result_with_unavailability((0, 18, 0), wait) == "unknown"
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    ("old_ratio", "new_ratio", "wrong_result"), [(0, 0.2, "pass"), (0.05, 0.05, "fail"), (0.3, 0.3, "fail")]
+)
+def test_random_unavailability_gives_no_wrong_result(old_ratio, new_ratio, wrong_result):
+    random = Random(0)
+    for _ in range(40):
+        counts = [sum(random.random() < ratio for _ in range(60)) for ratio in (old_ratio, new_ratio, old_ratio)]
+        assert result_with_unavailability(counts) != wrong_result
+
+
+@pytest.mark.parametrize(("old_errors", "new_errors", "result"), [(0, 2, "fail"), (0, 0, "pass"), (2, 2, "pass")])
+def test_errors_that_are_too_rare_for_one_kind_of_request_add_up(old_errors, new_errors, result):
+    run = RecordingBuilder(f"@1000 {UPGRADE}; !n1/1 ready", nodes=1, workload="register")
+    run.fault(1000, 1200, kind="operator", keys={"command": "upgrade", "target": "n1"}, targets=["n1"])
+    for from_ms, error_count in ((100, old_errors), (2000, new_errors)):
+        for f in ("read", "write", "cas", "create", "update", "delete", "add", "list"):
+            run.calls(error_count, "info:crash", from_ms=from_ms, f=f, status=500)
+            run.calls(50 - error_count, from_ms=from_ms + error_count, f=f)
+    assert run.check("rolls-out").result == result
