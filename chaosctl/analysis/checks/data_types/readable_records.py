@@ -30,7 +30,7 @@ class StaysReadable(Check):
     A timeout and the status 429 are no such errors, and count as downtime. The statuses 502 and 503, a closed
     connection, and any error of a cluster count only while the replica serves other records at the first try, as one
     over its rate limit does not. The result is `unknown` if a replica leaves records unread for half of
-    `recovery_timeout`.
+    `recovery_timeout`. Behind such a limit, more records may be unreadable than the check counts.
 
     The usual causes of a violation are a renamed column, and a value or a format that only the other version knows.
     """

@@ -11,7 +11,8 @@ any error of a cluster, which may be electing a leader, can also mean that the w
 rate limit. Such a streak is a proof only if, between its errors, the node has served other records, and has failed none
 that it served later.
 
-Once a node has a proof, each record that has failed there twice in a row counts as unreadable too.
+Once a node has a proof, each record that has failed there twice in a row counts as unreadable too, unless a rate
+limit can explain that in the same way.
 """
 
 from bisect import bisect_right
@@ -103,9 +104,9 @@ def _unreadable(recording: Recording, reads: list[RecordRead]) -> dict[RecordHis
         return {}
     proofs.sort(key=lambda proof: proof[1][0].ended_ns)
     unreadable: dict[RecordHistory, list[Call]] = {}
-    for record, errors in [*proofs, *streaks]:
-        if len(errors) >= MIN_ERRORS_AFTER_PROOF:
-            unreadable.setdefault(record, errors)
+    further = [streak for streak in streaks if _counts_after_proof(recording, streak[1], transient_errors)]
+    for record, errors in [*proofs, *further]:
+        unreadable.setdefault(record, errors)
     return unreadable
 
 
@@ -122,16 +123,27 @@ def _streaks(recording: Recording, reads: list[RecordRead]) -> Iterator[tuple[Re
 
 def _is_proof(recording: Recording, errors: list[Call], successes: list[int], transient_errors: list[int]) -> bool:
     """The sorted indexes are those of the same node: its successes, and its errors for records that it served later."""
-    if not recording.info.service.peers:
-        plain = [call for call in errors if is_error_response(call.last) and call.last.status not in TEMPORARY_STATUSES]
-        if _is_lasting(plain):
-            return True
+    if _is_lasting(_plain_errors(recording, errors)):
+        return True
     while_available = [
         later
         for earlier, later in pairwise(errors)
         if _is_any_between(successes, earlier, later) and not _is_any_between(transient_errors, earlier, later)
     ]
     return _is_lasting(while_available)
+
+
+def _counts_after_proof(recording: Recording, errors: list[Call], transient_errors: list[int]) -> bool:
+    if len(errors) < MIN_ERRORS_AFTER_PROOF:
+        return False
+    return bool(_plain_errors(recording, errors)) or not _is_any_between(transient_errors, errors[0], errors[-1])
+
+
+def _plain_errors(recording: Recording, errors: list[Call]) -> list[Call]:
+    """Return the errors that cannot mean that the whole node is unavailable."""
+    if recording.info.service.peers:
+        return []
+    return [call for call in errors if is_error_response(call.last) and call.last.status not in TEMPORARY_STATUSES]
 
 
 def _is_any_between(indexes: list[int], earlier: Call, later: Call) -> bool:

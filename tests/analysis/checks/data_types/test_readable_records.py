@@ -93,7 +93,9 @@ def test_a_rate_limit_of_503_makes_no_record_unreadable_and_hides_none(seed, has
             read(run, record, round_ms + 2 * place, "ok" if is_served else "fail:crash", status=0 if is_served else 503)
             if is_served and record in unread:
                 unread.remove(record)
-    assert result_of(run) == result
+    finding = run.check("stays-readable")
+    assert finding.result == result
+    assert ("cannot read 1 of" in finding.claim) == has_bad_record
 
 
 def test_errors_during_a_migration_are_no_proof_but_those_after_it_are():
