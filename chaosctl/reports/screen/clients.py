@@ -28,7 +28,7 @@ from chaosctl.analysis.findings.shown_outages import (
 )
 from chaosctl.analysis.findings.unclear_reads import unclear_reads
 from chaosctl.analysis.metrics.demand import demand_of
-from chaosctl.analysis.metrics.outage_estimate import OutageEstimate
+from chaosctl.analysis.metrics.outage_estimate import OutageEstimate, count_outages
 from chaosctl.analysis.metrics.outages import outages_of
 from chaosctl.faults.node_faults import Crash
 from chaosctl.faults.partition import Partition
@@ -51,7 +51,7 @@ from chaosctl.reports.screen.strip import has_many_faults
 from chaosctl.reports.screen.values import measured_text
 from chaosctl.reports.timeline.outage_words import kinds_text, outage_text
 from chaosctl.reports.wording.formatting import join_nonempty
-from chaosctl.support.text import plural
+from chaosctl.support.text import capitalized, plural
 from chaosctl.support.units import NS_PER_S, duration_words
 
 LATENCY_RISE = 2
@@ -161,7 +161,7 @@ def _exception_for(recording: Recording) -> str:
         return " apart from empty reads with a new field"
     has_failed_probes = not all(probe.is_in_time for probe in demand_of(recording).steady_probes)
     if has_failed_probes or any(drain.has_dropped_probes for drain in drains_of(recording)):
-        return " apart from chaosctl's own"
+        return " (chaosctl's extra probes are not counted)"
     if crowded_out_count(recording):
         return " apart from 429s that chaosctl caused"
     return ""
@@ -239,7 +239,9 @@ def _two_outages_clause(run: StoredRun, longest: OutageEstimate, local: ListedOu
     when = _which_fault_phrase(run, longest)
     if when in ("", local_when):
         return f"{_longest_outage_clause(run)}, and {local_clause}{when}"
-    return f"{_longest_outage_clause(run, when)}, and {local_clause}{local_when}"
+    # Two outages with two faults are too much for one sentence.
+    second_sentence = capitalized(_local_outage_clause(run, local), recording.info.nodes)
+    return f"{_longest_outage_clause(run, when)}. {second_sentence}{local_when}"
 
 
 def _outage_of_worst_region(run: StoredRun) -> ListedOutage | None:
@@ -315,7 +317,7 @@ def _downtime_text(run: StoredRun) -> str:
 
 def _length_of_longest_outage(run: StoredRun, when: str) -> str:
     """Return "0.2 s", "0.2 s in the longest of 3 outages" or "0.2 s during the pause (the longest of 3 outages)"."""
-    count = len(counted_outages(run.recording))
+    count = count_outages(counted_outages(run.recording))
     which = _step_of_longest_outage(run.recording)
     if not which and count > 1:
         which = f"(the longest of {count} outages)" if when else f"in the longest of {count} outages"

@@ -49,3 +49,20 @@ def test_the_time_that_several_faults_kept_the_only_node_down_is_given_for_the_w
     clause = outage_clause(store(builder))
     assert "kept it down" in clause
     assert ("whole run" in clause) == is_sum
+
+
+@pytest.mark.parametrize(("hangs", "count"), [(True, 1), (False, 3)])
+def test_only_a_response_between_two_streaks_of_failures_makes_them_two_outages(store, hangs, count):
+    builder = RunBuilder(1, timeout=5.0).fault(
+        1000, 4000, "delay", targets=["n1"], keys={"latency": {"distribution": "constant", "mean": "1s"}}
+    )
+    for at_ms in range(0, 6000, 20):
+        if not 1000 <= at_ms < 4000:
+            builder.call(at_ms, 5)
+        elif at_ms in (2000, 2020, 2040, 3000, 3020, 3040):
+            builder.call(at_ms, 4010 - at_ms if hangs else 5)
+        else:
+            builder.call(at_ms, 5, "fail:temporarily-unavailable")
+    run = store(builder)
+    assert run.metrics.find("downtime").extra["outages"] == count
+    assert ("outages" in outage_clause(run)) == (count > 1)
