@@ -1,6 +1,6 @@
 """The notes on the fields of records.
 
-Compared  note and sku; quantity until an update; not currency
+Compared  the fields note and sku; quantity until an update; not currency
 Advice    If that is by design, give `read` ignore = ["quantity"].
 """
 
@@ -10,6 +10,7 @@ from chaosctl.experiment.suggestions import join_names
 from chaosctl.recording.files.verdict_document import Verdict, VerdictDocument
 from chaosctl.recording.record_fields import FieldRole
 from chaosctl.recording.recording import Recording
+from chaosctl.support.text import plural
 
 
 def compared_fields(recording: Recording, verdict: VerdictDocument) -> str:
@@ -25,7 +26,7 @@ def compared_fields(recording: Recording, verdict: VerdictDocument) -> str:
             whole.append(name)
         else:
             left_out.append(name)
-    parts = [join_names(whole or ["the value"])]
+    parts = [f"the {plural(len(whole), 'field')} {join_names(whole)}" if whole else "the value"]
     if partly:
         parts.append(f"{join_names(partly)} until an update")
     if left_out:

@@ -86,7 +86,7 @@ def notes_of(run: StoredRun) -> list[NoteLine]:
         *why_notes(run),
         *_labelled("Startup", [slow_start(recording)] if missed_limit(run) else []),  # Otherwise it can wait.
         *_notes_on_verdict(run, verdict),
-        *_labelled("Untested", _first_limits(recording) if verdict.verdict is Verdict.PASS else []),
+        *_labelled("Untested", _first_limits(run) if verdict.verdict is Verdict.PASS else []),
         *_labelled("Compared", [compared_fields(recording, verdict)]),
         *_labelled("Trouble", troubles_of(run, verdict)),
         *_labelled("Members", _member_changes(recording)),
@@ -245,9 +245,11 @@ def _untested_notes(run: StoredRun, verdict: VerdictDocument) -> list[NoteLine]:
     return _labelled("Untested", limits) + _labelled(DETAIL, circumstances(recording))
 
 
-def _first_limits(recording: Recording) -> list[str]:
+def _first_limits(run: StoredRun) -> list[str]:
     """Return the limits of a pass that the first screen must show. `notes_of` drops their later repeats."""
-    return [*untested_lost_updates(recording), *gaps_of_quick_plan(recording)]
+    broken = run.experiment.system.broken
+    planted_bug = [f'the planted bug "{broken}": it did not show in this run'] if broken else []
+    return [*planted_bug, *untested_lost_updates(run.recording), *gaps_of_quick_plan(run.recording)]
 
 
 def gaps_of_quick_plan(recording: Recording) -> Iterator[str]:

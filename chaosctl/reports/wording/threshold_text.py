@@ -36,7 +36,7 @@ def missed_limit_text(threshold: ThresholdResult, unit: str) -> str:
     """Return the limit that a threshold has missed, in the unit in which the user wrote it."""
     if written := re.match(THRESHOLD_SYNTAX, threshold.text):
         _metric, _operator, limit, *_scope = written.groups()
-        return re.sub(r"(?<=\d)(?=[a-z%])", " ", limit)
+        return re.sub(r"(?<=\d)(?=[a-z%])", " ", re.sub(r"m$", "min", limit))
     if threshold.max is None or (threshold.min is not None and (threshold.value or 0) <= threshold.min):
         return limit_text(threshold.min or 0, unit)
     return limit_text(threshold.max, unit)

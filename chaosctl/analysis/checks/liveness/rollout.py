@@ -92,7 +92,7 @@ def _delay_behind(failing: FailingRequests, recording: Recording) -> Reason | No
 
 def _claim_about(failing: FailingRequests, recording: Recording) -> str:
     requests = failing.requests
-    noun = f"{requests.kind} requests" if requests.kind else "requests"
+    noun = f'"{requests.kind}" requests' if requests.kind else "requests"
     claim = f"The {requests.version} version failed {len(failing.errors)} of {len(requests.calls)} {noun}"
     if requests.is_whole_run:
         return claim
@@ -113,9 +113,10 @@ def _find_lasting_error(recording: Recording) -> CheckResult | None:
     first = failure.operations[0]
     version = version_at(recording, first.node, failure.time)
     alike = [each for each in failure.operations if version_at(recording, each.node, failure.time) == version]
-    kinds = abbreviate(list(dict.fromkeys(each.kind for each in alike)))
+    kinds = abbreviate(list(dict.fromkeys(f'"{each.kind}"' for each in alike)))
     nodes = abbreviate(list(dict.fromkeys(each.node for each in alike)))
-    claim = f'The {version} version keeps failing {kinds} in the stage "{stage_at(recording, failure.time)}".'
+    stage = stage_at(recording, failure.time)
+    claim = f'The {version} version keeps failing {kinds} requests in the stage "{stage}".'
     error = shorten_prose(first.error, MAX_ERROR_CHARS)
     evidence = timed_evidence(f"{first.kind} through {first.node} still failed", failure.time, f": {error}")
     return violated(claim, evidence).with_detail(as_sentence(f"{nodes} responded with {error}"))
