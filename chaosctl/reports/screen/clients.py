@@ -51,7 +51,7 @@ from chaosctl.reports.screen.strip import has_many_faults
 from chaosctl.reports.screen.values import measured_text
 from chaosctl.reports.timeline.outage_words import kinds_text, outage_text
 from chaosctl.reports.wording.formatting import join_nonempty
-from chaosctl.support.text import capitalized, plural
+from chaosctl.support.text import plural
 from chaosctl.support.units import NS_PER_S, duration_words
 
 LATENCY_RISE = 2
@@ -239,9 +239,8 @@ def _two_outages_clause(run: StoredRun, longest: OutageEstimate, local: ListedOu
     when = _which_fault_phrase(run, longest)
     if when in ("", local_when):
         return f"{_longest_outage_clause(run)}, and {local_clause}{when}"
-    # Two outages with two faults are too much for one sentence.
-    second_sentence = capitalized(_local_outage_clause(run, local), recording.info.nodes)
-    return f"{_longest_outage_clause(run, when)}. {second_sentence}{local_when}"
+    # Each has its own fault, so each gets a whole clause.
+    return f"{_longest_outage_clause(run, when)}; {_local_outage_clause(run, local)}{local_when}"
 
 
 def _outage_of_worst_region(run: StoredRun) -> ListedOutage | None:
